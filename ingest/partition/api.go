@@ -55,6 +55,9 @@ type (
 		Transaction uint64
 		// Source names the connection that it came on, or is 0.
 		Source uint64
+		// Unconfirmed is set by Prepare if it takes a transactional batch for a duplicate. That holds
+		// only once a quorum has confirmed the leader: a deposed one may have missed an abort.
+		Unconfirmed bool
 	}
 	// CreatePartition adds a partition. Result: nil.
 	CreatePartition struct {

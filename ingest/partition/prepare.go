@@ -135,6 +135,9 @@ func (s *stateMachine) prepareProduce(c *Produce, term, ticket uint64, payload [
 		pr.producer.id, pr.epoch = b.ProducerID(), b.ProducerEpoch()
 		pr.first, pr.last = b.BaseSequence(), b.LastSequence()
 		if prep, base, done := s.proposed.checkBatch(p, &pr, &run, c); done {
+			if prep.Err == nil && b.IsTransactional() {
+				c.Unconfirmed = true
+			}
 			if prep.Final {
 				prep.Result = p.state.produced(base, s.applied.term)
 			}

@@ -62,6 +62,23 @@ func TestAReusedSequenceFailsTheTransactionOnItsConnection(t *testing.T) {
 	expect(w, 2, 0)
 }
 
+func TestADeposedLeaderConfirmsNoDuplicateOfATransaction(t *testing.T) {
+	s, row, _ := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	replica.Command(&partition.BeginTransaction{Key: partition.Key{Topic: row.ID}, ProducerID: 9, Number: 1})
+
+	for range 2 {
+		if p := produced(dial(t, s.Addr), transactionalRequest(row, 0)); p.ErrorCode != 0 || p.BaseOffset != 0 {
+			t.Fatalf("expected offset 0, found %d and error %d", p.BaseOffset, p.ErrorCode)
+		}
+	}
+
+	s.Partitions.Replicas = ingesttest.Only(&ingesttest.Deposed{Replica: replica})
+	if code := produced(dial(t, s.Addr), transactionalRequest(row, 0)).ErrorCode; code != kerr.NotLeaderForPartition.Code {
+		t.Errorf("expected NOT_LEADER_OR_FOLLOWER, found %v", kerr.ErrorForCode(code))
+	}
+}
+
 func nextTransaction(replica *ingesttest.Replica, k partition.Key, number uint64) {
 	replica.Command(&partition.EndTransaction{Key: k, ProducerID: 9, Number: number - 1})
 	replica.Command(&partition.BeginTransaction{Key: k, ProducerID: 9, Number: number})

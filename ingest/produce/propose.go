@@ -120,7 +120,9 @@ func (p *proposal) checkOrder() error {
 		if !hasSequence {
 			continue
 		}
-		if err := refusals.check(p.req.results.sequence(p.results[i]), p.replica.State(), produce.Key); err != nil {
+
+		s, state := p.req.results.sequence(p.results[i]), p.replica.State()
+		if err := cmp.Or(refusals.check(s, state, produce.Key), refusals.checkForgotten(s, state, produce.Key)); err != nil {
 			return err
 		}
 	}
@@ -136,6 +138,7 @@ func (p *proposal) fail(err error) {
 // done takes the shard's outcomes. A leader that was deposed without knowing it has missed batches
 // and markers, and finds those that follow out of order. Producers would abort for that, or write
 // again under a new epoch, so they get such an error only once a quorum has confirmed the leader.
+// The same holds for a transactional batch that it takes for a duplicate.
 func (p *proposal) done(outcomes []shard.Outcome) {
 	if span := p.req.wire.Span; span != nil {
 		span.Branch("shard", slog.Int("thermocline.shard", int(p.shardID)), slog.Int("thermocline.bytes", p.Bytes))
@@ -148,14 +151,14 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 		}
 	}
 
-	if !slices.ContainsFunc(outcomes, outOfOrder) {
+	if !slices.ContainsFunc(outcomes, outOfOrder) && !slices.ContainsFunc(p.Commands, unconfirmed) {
 		p.report(outcomes)
 		return
 	}
 
 	p.replica.ReadIndex(func(err error) {
 		for i := range outcomes {
-			if err != nil && outOfOrder(outcomes[i]) {
+			if err != nil && (outOfOrder(outcomes[i]) || unconfirmed(p.Commands[i])) {
 				outcomes[i].Err = err
 			}
 			if at := p.results[i]; at != noResult && errors.Is(outcomes[i].Err, partition.ErrOutOfOrderSequence) {
@@ -172,6 +175,11 @@ func (p *proposal) report(outcomes []shard.Outcome) {
 	if p.req.results.complete(p, outcomes) {
 		p.h.respond(p.req)
 	}
+}
+
+func unconfirmed(command any) bool {
+	produce, ok := command.(*partition.Produce)
+	return ok && produce.Unconfirmed
 }
 
 // outOfOrder tells whether a command was refused for not following its producer's last one in the log.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/internal/kafkaerr"
@@ -21,9 +22,10 @@ import (
 // has come again. A partition that does not know the producer yet would take any of them for its
 // first, and the refused one could never follow.
 type refusals struct {
-	count atomic.Int32 // len(first), so that most requests need no lock
-	mu    sync.Mutex
-	first map[producerKey]refusal
+	count  atomic.Int32 // len(first), so that most requests need no lock
+	forgot atomic.Bool  // set once there were more than maxRefusals
+	mu     sync.Mutex
+	first  map[producerKey]refusal
 }
 
 // producerKey is a producer in a partition. It names the topic as the client does, because one
@@ -93,7 +95,7 @@ func (r *refusal) holdsBack(s sequence, state *partition.Set, k partition.Key) e
 	return nil
 }
 
-func (r *refusals) empty() bool { return r.count.Load() == 0 }
+func (r *refusals) empty() bool { return r.count.Load() == 0 && !r.forgot.Load() }
 
 // note remembers a refused batch, unless an earlier one of its producer is remembered.
 func (r *refusals) note(s sequence, err error) {
@@ -104,13 +106,22 @@ func (r *refusals) note(s sequence, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if old, ok := r.first[s.producerKey]; ok && old.covers(s) && s.number != old.number {
+	// A batch that has waited for its shard may be refused after those that follow it.
+	old, known := r.first[s.producerKey]
+	if known && old.epoch == s.epoch && before(s.last, old.last) {
+		s.last = old.last
+	}
+
+	switch {
+	case known && old.covers(s) && s.number != old.number:
 		old.last = s.last
 		r.first[s.producerKey] = old
 		return
-	}
-	if r.first == nil || len(r.first) >= maxRefusals {
+	case r.first == nil:
 		r.first = map[producerKey]refusal{}
+	case !known && len(r.first) >= maxRefusals:
+		r.forgot.Store(true)
+		clear(r.first)
 	}
 
 	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now()}
@@ -140,6 +151,19 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	delete(r.first, s.producerKey)
 	r.count.Store(int32(len(r.first)))
 	return nil
+}
+
+// checkForgotten returns an error if s may follow a refusal that was forgotten, and the partition could not tell.
+func (r *refusals) checkForgotten(s sequence, state *partition.Set, k partition.Key) error {
+	if !r.forgot.Load() || s.producer < 0 || s.number == 0 {
+		return nil
+	}
+
+	p, known := state.Producer(k, s.producer)
+	if known && p.LastSequence >= 0 && (!s.transactional || p.TxnStart >= 0) {
+		return nil
+	}
+	return fmt.Errorf("%w, as far as is known after %d refusals: %w", errNotSentAgain, maxRefusals, kerr.NotEnoughReplicas)
 }
 
 // cause returns an error if s follows a refused batch, which explains why a shard found it out of order.

@@ -91,10 +91,46 @@ func TestAnAbortedBatchDoesNotPassForARefusedOne(t *testing.T) {
 			t.Errorf("after %+v: a client that has gone on at another broker loses its connection", step.command)
 		}
 
-		r.note(refused, kerr.NotEnoughReplicas)
-		r.note(next, kerr.NotEnoughReplicas)
-		if err := r.check(later, replica.State(), k); !errors.Is(err, step.expected) {
-			t.Errorf("after %+v, behind two refusals: expected %v, found %v", step.command, step.expected, err)
+		for _, order := range [][]sequence{{refused, next}, {next, refused}} {
+			var r refusals
+			r.note(order[0], kerr.NotEnoughReplicas)
+			r.note(order[1], kerr.NotEnoughReplicas)
+			if err := r.check(later, replica.State(), k); !errors.Is(err, step.expected) {
+				t.Errorf("after %+v, behind two refusals: expected %v, found %v", step.command, step.expected, err)
+			}
 		}
+
+		r.forgot.Store(true)
+		p, _ := replica.State().Producer(k, 9)
+		if err := r.checkForgotten(next, replica.State(), k); (err == nil) != (p.TxnStart >= 0) {
+			t.Errorf("after %+v, with forgotten refusals: found %v", step.command, err)
+		}
+	}
+}
+
+func TestAForgottenRefusalIsNotOvertaken(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+	strict := s.Cluster.AddTopic("strict", maxRefusals+1, map[string]string{"min.insync.replicas": "3"})
+	w := dial(t, s.Addr)
+	write := func(partition, sequence int32) int16 {
+		req := ingesttest.SequenceRequest(strict, 0, sequence, 60_000)
+		req.Topics[0].Partitions[0].Partition = partition
+		return produced(w, req).ErrorCode
+	}
+
+	s.Cluster.Replicas[1].OutOfSync.Store(1)
+	for p := range int32(maxRefusals + 1) {
+		write(p, 0)
+	}
+	s.Cluster.Replicas[1].OutOfSync.Store(0)
+
+	if write(maxRefusals, 0) != 0 || write(maxRefusals, 1) != 0 {
+		t.Fatal("batches that come again in order are refused")
+	}
+
+	w.Send(ingesttest.SequenceRequest(strict, 0, 1, 60_000))
+	wiretest.ClosedByPeer(t, w.Conn)
+	if offset, err := writeSequence(dial(t, s.Addr), strict, 0, 0, 60_000); err != nil || offset != 0 {
+		t.Errorf("expected offset 0 for the first batch, found %d, %v", offset, err)
 	}
 }
