@@ -318,11 +318,14 @@ func (p *planner) evenLeaders() bool {
 
 	for _, s := range unpinned(p.shards) {
 		to, ok := p.lightest(s)
-		if p.goal.moved && !p.byNumber && leads[s.Home]-leads[to] < 2 {
+		evensNumbers := leads[s.Home]-leads[to] >= 2
+		if p.goal.moved && !p.byNumber && !evensNumbers {
 			continue
 		}
 		w, gap := p.weightOf(s), p.weight[s.Home]-p.weight[to]
-		if gain := min(w, gap-w); ok && gain > most && gain > w/2 && gain > gap/(4*int64(p.goal.ShardsPerBroker)) && gap > p.weight[s.Home]/4 {
+		gain := min(w, gap-w)
+		matters := evensNumbers || gain > gap/(4*int64(p.goal.ShardsPerBroker))
+		if ok && gain > most && gain > w/2 && matters && gap > p.weight[s.Home]/4 {
 			most, best = gain, func() { p.moveLeader(s, to, "leaders' load is uneven") }
 		}
 	}

@@ -42,3 +42,18 @@ func TestLeadersWaitForTheLoadsOfAllShards(t *testing.T) {
 	c.Shards[0].Home = home
 	expect("that has not counted as an uneven load", unevenFor, 12, 0, false)
 }
+
+func TestABrokerThatLeadsManyShardsGivesSomeUp(t *testing.T) {
+	c := newGrowing(t, 1, 3, 1, 6, evenLoad).cluster(3)
+	c.Balanced.Shards = len(c.Shards)
+	for _, s := range c.Shards {
+		s.Home = c.Shards[0].Home
+	}
+
+	// After a drain, brokers have more shards each than the setting says.
+	g := evenGoal
+	g.ShardsPerBroker = 1
+	if steps, _ := Plan(c, g); len(steps) != 4 {
+		t.Errorf("expected that four of six leaders move, found %+v", steps)
+	}
+}
