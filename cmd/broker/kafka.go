@@ -53,7 +53,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	b.server.RefuseWrites(store.whyClosed)
 	b.server.UseVisits(&b.readers.visits)
 	if b.readers.leaders == nil {
-		b.server.UsePeers(b.transactions.peers.Ask)
+		b.server.UsePeers(b.transactions.relay.Ask)
 		b.server.UseHangUps(b.peers.HungUp)
 	}
 	b.observeParts()
