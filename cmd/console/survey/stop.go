@@ -84,7 +84,7 @@ func (c *Cluster) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	}
 	stranded := c.shardsWith(func(s *Shard, r Replica) bool { return r.Broker == id && !c.linksSpare(s, id) })
 	if len(stranded) > 0 {
-		reasons = append(reasons, fmt.Sprintf("without it, no replica's large messages reach a majority in %s: check the MTU and firewalls", named("shard", stranded)))
+		reasons = append(reasons, fmt.Sprintf("large messages do not pass both ways between the other replicas of %s: check the MTU and firewalls", named("shard", stranded)))
 	}
 	if len(c.Store.FailsFor) > 0 {
 		reasons = append(reasons, fmt.Sprintf("the object store is failing for %s, so acks=all may pause", named("broker", c.Store.FailsFor)))
