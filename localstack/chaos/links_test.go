@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/faults"
 	"thermocline/localstack/faults/history"
@@ -105,4 +107,27 @@ func TestAvailableAfterOutages(t *testing.T) {
 
 	wantNoWordOfTheMTU(t, w)
 	must(t, c.Verify(ctx))
+}
+
+// Each broker needs the leaders of all shards for a share group's offsets, as those need its coordinator.
+func TestAvailableToShareGroupsAcrossACutLink(t *testing.T) {
+	ctx := t.Context()
+	w, _ := start(t, *seed, processes.Options{OwnEtcd: true})
+	must(t, w.AwaitSettled(ctx))
+
+	cl, err := kgo.NewClient(kgo.SeedBrokers(w.Bootstrap()...))
+	must(t, err)
+	defer cl.Close()
+
+	injectAt(t, w, "cut-link", 0)
+	for _, broker := range cl.SeedBrokers() {
+		must(t, await(ctx, "a broker tells a share group's offsets", func() error {
+			req := kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: shareGroup}}}
+			resp, err := req.RequestWith(ctx, broker)
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
+		}))
+	}
 }
