@@ -74,9 +74,15 @@ func TestADeposedLeaderConfirmsNoDuplicateOfATransaction(t *testing.T) {
 	}
 
 	s.Partitions.Replicas = ingesttest.Only(&ingesttest.Deposed{Replica: replica})
-	if code := produced(dial(t, s.Addr), transactionalRequest(row, 0)).ErrorCode; code != kerr.NotLeaderForPartition.Code {
+	w := dial(t, s.Addr)
+	if code := produced(w, transactionalRequest(row, 0)).ErrorCode; code != kerr.NotLeaderForPartition.Code {
 		t.Errorf("expected NOT_LEADER_OR_FOLLOWER, found %v", kerr.ErrorForCode(code))
 	}
+
+	// It learns of the abort, and takes batches again. The next one must not overtake.
+	nextTransaction(replica, partition.Key{Topic: row.ID}, 2)
+	w.Send(transactionalRequest(row, 1))
+	wiretest.ClosedByPeer(t, w.Conn)
 }
 
 func nextTransaction(replica *ingesttest.Replica, k partition.Key, number uint64) {

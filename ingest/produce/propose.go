@@ -160,6 +160,9 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 		for i := range outcomes {
 			if err != nil && (outOfOrder(outcomes[i]) || unconfirmed(p.Commands[i])) {
 				outcomes[i].Err = err
+				if at := p.results[i]; at != noResult {
+					p.req.conn.refusals.note(p.req.results.sequence(at), err)
+				}
 			}
 			if at := p.results[i]; at != noResult && errors.Is(outcomes[i].Err, partition.ErrOutOfOrderSequence) {
 				// The batch before it may have been refused while both were in the shard's queue.
