@@ -312,7 +312,7 @@ func (p *planner) evenLeaders() bool {
 	var most int64
 
 	leads := map[metadata.BrokerID]int{}
-	for _, s := range p.shards {
+	for _, s := range unpinned(p.shards) {
 		leads[s.Home]++
 	}
 
@@ -324,7 +324,7 @@ func (p *planner) evenLeaders() bool {
 		}
 		w, gap := p.weightOf(s), p.weight[s.Home]-p.weight[to]
 		gain := min(w, gap-w)
-		matters := evensNumbers || gain > gap/(4*int64(p.goal.ShardsPerBroker))
+		matters := evensNumbers || gain > gap/(4*int64(max(p.goal.ShardsPerBroker, leads[s.Home])))
 		if ok && gain > most && gain > w/2 && matters && gap > p.weight[s.Home]/4 {
 			most, best = gain, func() { p.moveLeader(s, to, "leaders' load is uneven") }
 		}

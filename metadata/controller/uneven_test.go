@@ -57,3 +57,32 @@ func TestABrokerThatLeadsManyShardsGivesSomeUp(t *testing.T) {
 		t.Errorf("expected that four of six leaders move, found %+v", steps)
 	}
 }
+
+func TestLeadersOfOneBusyBroker(t *testing.T) {
+	for name, tc := range map[string]struct {
+		each, pinned   int
+		waiting, moves bool
+	}{
+		"with many shards":                    {each: 9, moves: true},
+		"pinned shards do not end their wait": {each: 2, pinned: 2, waiting: true},
+	} {
+		all := brokers(3)
+		c := metadata.NewCluster(metadata.ClusterInfo{}, all, nil, nil)
+		c.Loads = map[metadata.ShardID]metadata.Load{}
+
+		for i := range 3*tc.each + tc.pinned {
+			s := &metadata.Shard{ID: metadata.ShardID(i + 1), Home: all[i/tc.each%3].ID, Pinned: i >= 3*tc.each}
+			for _, b := range all {
+				s.Replicas = append(s.Replicas, replicaOn(b))
+			}
+			c.Shards = append(c.Shards, s)
+			if i < tc.each {
+				c.Loads[s.ID] = metadata.Load{BytesPerSecond: 20 << 20}
+			}
+		}
+
+		if steps, _ := Plan(c, Goal{Even: true, ShardsPerBroker: 2, moved: tc.waiting}); (len(steps) > 0) != tc.moves {
+			t.Errorf("%s: expected moves: %v, found %+v", name, tc.moves, steps)
+		}
+	}
+}
