@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"encoding/base64"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -118,5 +119,15 @@ func (s *groupHandler) unsure(id metadata.ShardID, leader metadata.BrokerID, ter
 		return false
 	}
 	l := replica.Leadership()
-	return l.Leader == 0 && l.Term >= term || leader == s.cluster.Self() && !l.Ready
+	if leader == s.cluster.Self() && !l.Ready {
+		return true
+	}
+	if l.Leader != 0 || l.Term < term {
+		return false
+	}
+
+	// Behind a cut link the replica here never hears the leader, which has gone on without it.
+	inSync := s.cluster.InSync(id)
+	leftOut := inSync != nil && !slices.Contains(inSync, s.cluster.Self())
+	return l.Electing || !leftOut
 }

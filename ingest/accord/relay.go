@@ -51,8 +51,10 @@ func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte)
 	defer cancel()
 	if w, ok := r.ways.Load(to); ok {
 		answer, err := r.askVia(ctx, w.(way).via, to, question)
-		if err != nil || time.Now().After(w.(way).until) {
+		if err != nil {
 			r.ways.CompareAndDelete(to, w)
+		} else if time.Now().After(w.(way).until) {
+			go r.probe(context.WithoutCancel(ctx), to, w.(way))
 		}
 		return answer, err
 	}
@@ -63,6 +65,20 @@ func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte)
 		}
 	}
 	return answer, err
+}
+
+// probe tries the direct link with an empty question, so that no real one is lost on it.
+func (r *Relay) probe(ctx context.Context, to metadata.ReplicaID, old way) {
+	renewed := way{old.via, time.Now().Add(relayFor)}
+	if !r.ways.CompareAndSwap(to, old, renewed) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, answerWait)
+	defer cancel()
+	if _, err := r.Direct(ctx, to, nil); err == nil {
+		r.ways.CompareAndDelete(to, renewed)
+	}
 }
 
 // Echo has another broker pass an empty question on to this one, self. It is nil if each has

@@ -36,11 +36,14 @@ func TestQuestionsGoRoundACutLink(t *testing.T) {
 				if got, err := relays[1].Ask(t.Context(), 2, []byte("q")); string(got) != want || (err != nil) != (want == failure) {
 					t.Fatalf("%s, question %d: expected %q, found %q, %v", when, i, want, got, err)
 				}
+				synctest.Wait()
 			}
 		}
 		expect("all links are whole", direct)
 		cut[link{1, 2}] = true
 		expect("one is cut", failure, round, round)
+		<-time.After(relayFor + time.Second)
+		expect("it stays cut", round, round)
 		clear(cut)
 		<-time.After(relayFor + time.Second)
 		expect("it is mended", round, direct)
