@@ -46,3 +46,33 @@ func TestFindCoordinatorWhileUnsure(t *testing.T) {
 		}
 	}
 }
+
+func TestFindCoordinatorAcrossACutLink(t *testing.T) {
+	s, _, w := startGroups(t)
+	c := s.cluster
+	c.Mu.Lock()
+	c.Live = append(c.Live, metadata.Broker{ID: 2, KafkaHost: "127.0.0.1", KafkaPort: 2})
+	c.Leaders[1] = 2
+	c.Mu.Unlock()
+
+	for name, tc := range map[string]struct {
+		inSync   []metadata.BrokerID
+		electing bool
+		named    int32
+	}{
+		"the leader has gone on without this broker": {[]metadata.BrokerID{2, 3}, false, 2},
+		"it has just fallen silent":                  {[]metadata.BrokerID{2, 3}, true, -1},
+		"nothing shows that it goes on":              {[]metadata.BrokerID{1, 2, 3}, false, -1},
+	} {
+		c.Mu.Lock()
+		c.InSyncSet = tc.inSync
+		c.Mu.Unlock()
+		r := c.Replicas[1]
+		r.Change(func() { r.Lead = shard.Leadership{Term: fakeTerm, Electing: tc.electing} })
+
+		req := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"}
+		if resp := ask[*kmsg.FindCoordinatorResponse](w, req); resp.NodeID != tc.named {
+			t.Errorf("%s: expected broker %d, found %+v", name, tc.named, resp)
+		}
+	}
+}
