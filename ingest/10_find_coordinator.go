@@ -2,7 +2,6 @@ package ingest
 
 import (
 	"encoding/base64"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/acl"
+	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
 )
@@ -126,8 +126,11 @@ func (s *groupHandler) unsure(id metadata.ShardID, leader metadata.BrokerID, ter
 		return false
 	}
 
-	// Behind a cut link the replica here never hears the leader, which has gone on without it.
-	inSync := s.cluster.InSync(id)
-	leftOut := inSync != nil && !slices.Contains(inSync, s.cluster.Self())
-	return l.Electing || !leftOut
+	if l.Electing || s.stillLeads == nil {
+		return true
+	}
+
+	// Behind a cut link the replica here never hears the leader, which goes on without it.
+	b, listed := backend.FindBroker(s.cluster.Brokers(), leader)
+	return !listed || !s.stillLeads(b.Replica, id)
 }

@@ -47,32 +47,24 @@ func TestFindCoordinatorWhileUnsure(t *testing.T) {
 	}
 }
 
-func TestFindCoordinatorAcrossACutLink(t *testing.T) {
-	s, _, w := startGroups(t)
+func TestALeaderAcrossACutLinkIsNamedOnceItConfirms(t *testing.T) {
+	s, _, _ := startGroups(t)
 	c := s.cluster
 	c.Mu.Lock()
-	c.Live = append(c.Live, metadata.Broker{ID: 2, KafkaHost: "127.0.0.1", KafkaPort: 2})
-	c.Leaders[1] = 2
+	c.Live = append(c.Live, metadata.Broker{ID: 2, Replica: 22})
 	c.Mu.Unlock()
 
-	for name, tc := range map[string]struct {
-		inSync   []metadata.BrokerID
-		electing bool
-		named    int32
-	}{
-		"the leader has gone on without this broker": {[]metadata.BrokerID{2, 3}, false, 2},
-		"it has just fallen silent":                  {[]metadata.BrokerID{2, 3}, true, -1},
-		"nothing shows that it goes on":              {[]metadata.BrokerID{1, 2, 3}, false, -1},
+	for name, tc := range map[string]struct{ confirms, electing, unsure bool }{
+		"it confirms":               {true, false, false},
+		"it has just fallen silent": {true, true, true},
+		"it does not confirm":       {false, false, true},
 	} {
-		c.Mu.Lock()
-		c.InSyncSet = tc.inSync
-		c.Mu.Unlock()
 		r := c.Replicas[1]
 		r.Change(func() { r.Lead = shard.Leadership{Term: fakeTerm, Electing: tc.electing} })
+		s.UseConfirmations(func(b metadata.ReplicaID, id metadata.ShardID) bool { return tc.confirms && b == 22 && id == 1 })
 
-		req := &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "g"}
-		if resp := ask[*kmsg.FindCoordinatorResponse](w, req); resp.NodeID != tc.named {
-			t.Errorf("%s: expected broker %d, found %+v", name, tc.named, resp)
+		if s.offsets.unsure(1, 2, fakeTerm) != tc.unsure {
+			t.Errorf("%s: expected that the broker is unsure: %v", name, tc.unsure)
 		}
 	}
 }

@@ -21,6 +21,8 @@ type partitions struct {
 	cluster View
 	// hungUp, if set, tells whether the connection to a replica's broker has ended within a time.
 	hungUp func(replica uint64, within time.Duration) bool
+	// stillLeads, if set, tells whether a broker has just confirmed that it leads a shard. It does not block.
+	stillLeads func(metadata.ReplicaID, metadata.ShardID) bool
 }
 
 // shardOf finds the shard of a partition that an administrator names.

@@ -145,6 +145,12 @@ func (s *Server) UsePeers(ask func(ctx context.Context, to metadata.ReplicaID, r
 	s.offsets.ask = ask
 }
 
+// UseConfirmations tells the server how to learn that a leader which its replica does not hear still leads.
+// It is called before Serve.
+func (s *Server) UseConfirmations(stillLeads func(metadata.ReplicaID, metadata.ShardID) bool) {
+	s.partitions.stillLeads = stillLeads
+}
+
 // UseHangUps tells the server how to learn that another broker has just hung up. It is called before Serve.
 func (s *Server) UseHangUps(hungUp func(replica uint64, within time.Duration) bool) {
 	s.partitions.hungUp = hungUp

@@ -54,6 +54,7 @@ func (b *Broker) serveKafka(ctx context.Context) error {
 	b.server.UseVisits(&b.readers.visits)
 	if b.readers.leaders == nil {
 		b.server.UsePeers(b.transactions.relay.Ask)
+		b.server.UseConfirmations(confirmLeaders(b))
 		b.server.UseHangUps(b.peers.HungUp)
 	}
 	b.observeParts()

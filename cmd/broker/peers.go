@@ -156,3 +156,9 @@ func followLeaders(b *Broker) {
 		return b.transactions.peers.Ask(ctx, to, request)
 	})
 }
+
+// confirmLeaders asks leaders whether they still lead, also round a cut link.
+func confirmLeaders(b *Broker) func(metadata.ReplicaID, metadata.ShardID) bool {
+	unheard := &reach.UnheardLeaders{Ask: b.transactions.relay.Ask}
+	return func(broker metadata.ReplicaID, id metadata.ShardID) bool { return unheard.Leads(b.ctx, broker, id) }
+}

@@ -56,7 +56,7 @@ func (b *Broker) Ready() error {
 		case joining != nil:
 			reasons = append(reasons, joining)
 		case unled && behind != nil:
-			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader, and this broker cannot be one: %w", b.ID, row.ID, behind))
+			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader that this broker hears, and this broker cannot be one: %w", b.ID, row.ID, behind))
 		case unled:
 			reasons = append(reasons, fmt.Errorf("broker %d: shard %d has no leader that this broker hears", b.ID, row.ID))
 		case !o.CaughtUp() && row.Has(b.Replica):

@@ -110,7 +110,7 @@ func TestAvailableAfterOutages(t *testing.T) {
 }
 
 // Each broker needs the leaders of all shards for a share group's offsets, as those need its coordinator.
-func TestAvailableToShareGroupsAcrossACutLink(t *testing.T) {
+func TestAvailableToGroupsAcrossACutLink(t *testing.T) {
 	ctx := t.Context()
 	w, _ := start(t, *seed, processes.Options{OwnEtcd: true})
 	must(t, w.AwaitSettled(ctx))
@@ -129,5 +129,16 @@ func TestAvailableToShareGroupsAcrossACutLink(t *testing.T) {
 			}
 			return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 		}))
+
+		for _, group := range "abcdefghijklmnop" {
+			must(t, await(ctx, "a broker names a coordinator", func() error {
+				req := kmsg.FindCoordinatorRequest{CoordinatorKeys: []string{string(group)}}
+				resp, err := req.RequestWith(ctx, broker)
+				if err != nil {
+					return err
+				}
+				return kerr.ErrorForCode(resp.Coordinators[0].ErrorCode)
+			}))
+		}
 	}
 }

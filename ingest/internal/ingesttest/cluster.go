@@ -34,8 +34,6 @@ type Cluster struct {
 	Disconnected map[metadata.BrokerID]bool
 	// Hidden is the name of a topic that TopicByName does not know yet.
 	Hidden string
-	// InSyncSet is that of every shard.
-	InSyncSet []metadata.BrokerID
 	// Changes is what Changed returns.
 	Changes chan struct{}
 }
@@ -222,11 +220,7 @@ func (c *Cluster) Leader(id metadata.ShardID) (metadata.BrokerID, uint64, bool) 
 func (c *Cluster) EpochMayFall(*metadata.Topic, int32) bool { return false }
 
 // InSync implements backend.Cluster.
-func (c *Cluster) InSync(metadata.ShardID) []metadata.BrokerID {
-	c.Mu.Lock()
-	defer c.Mu.Unlock()
-	return c.InSyncSet
-}
+func (c *Cluster) InSync(metadata.ShardID) []metadata.BrokerID { return nil }
 
 // Changed implements backend.Cluster.
 func (c *Cluster) Changed() <-chan struct{} { return c.Changes }
