@@ -44,3 +44,60 @@ func TestABatchRepeatsOnlyItsOwnTransaction(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyATransactionsDuplicateNeedsAConfirmedLeader(t *testing.T) {
+	d := newDriver(t, Options{})
+	k := key(1, 0)
+	d.create(k)
+	d.must(begin(k, 9, 0, 1))
+
+	for _, repeated := range []bool{false, true} {
+		idempotent := &Produce{Key: k, Batch: from(8, 0, 0, 1)}
+		transactional := &Produce{Key: k, Batch: within(9, 0, 0, 1)}
+		d.must(idempotent)
+		d.must(transactional)
+
+		want(t, "the idempotent batch is unconfirmed", idempotent.Unconfirmed, false)
+		want(t, "the transactional batch is unconfirmed", transactional.Unconfirmed, repeated)
+	}
+}
+
+func TestABatchThatANewEpochHasOvertakenIsFenced(t *testing.T) {
+	d := newDriver(t, Options{})
+	k := key(1, 0)
+	d.create(k)
+	d.must(begin(k, 9, 0, 1))
+
+	for _, command := range []any{
+		end(k, 9, 1, 1, false),
+		begin(k, 9, 1, 2),
+		&Produce{Key: k, Batch: within(9, 1, 0, 2)},
+		end(k, 9, 1, 2, true),
+	} {
+		d.must(command)
+		_, err := d.do(&Produce{Key: k, Batch: within(9, 0, 0, 1), Transaction: 1})
+		wantErr(t, err, ErrFencedProducer)
+	}
+}
+
+func TestReusedSequencesOfSeveralProducersAreRemembered(t *testing.T) {
+	d := newDriver(t, Options{})
+	k := key(1, 0)
+	d.create(k)
+
+	producers := []int64{8, 9}
+	for _, id := range producers {
+		d.must(begin(k, id, 0, 1))
+		d.must(&Produce{Key: k, Batch: within(id, 0, 0, 1)})
+		d.must(end(k, id, 0, 1, false))
+		d.must(begin(k, id, 0, 2))
+	}
+
+	// Sequence 1 is in order, and fails only for following the reused one.
+	for sequence := range int32(2) {
+		for _, id := range producers {
+			_, err := d.do(&Produce{Key: k, Batch: within(id, 0, sequence, 1), Transaction: 2, Source: uint64(id)})
+			wantErr(t, err, errSequenceReused)
+		}
+	}
+}
