@@ -1,6 +1,8 @@
 package produce
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -8,10 +10,18 @@ import (
 
 	"thermocline/ingest/internal/ingesttest"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/txn"
 	"thermocline/ingest/wire/wiretest"
 	"thermocline/metadata"
 	"thermocline/wal/batch"
 )
+
+// coordinator lets every partition take part in the transaction with its number.
+type coordinator struct{ number atomic.Uint64 }
+
+func (c *coordinator) Join(_ context.Context, j txn.Join) txn.Joined {
+	return txn.Joined{Number: c.number.Load(), Partitions: make([]*kerr.Error, len(j.Partitions))}
+}
 
 func TestAWaitingBatchDoesNotJoinTheNextTransaction(t *testing.T) {
 	s, row, _ := twoShards(t)
@@ -35,6 +45,50 @@ func TestAWaitingBatchDoesNotJoinTheNextTransaction(t *testing.T) {
 
 	if code := firstError(w.Receive(req, 1)); code != kerr.InvalidTxnState.Code {
 		t.Errorf("expected INVALID_TXN_STATE, found %v", kerr.ErrorForCode(code))
+	}
+}
+
+func TestAWaitingFirstBatchDoesNotJoinTheNextTransaction(t *testing.T) {
+	s, row, logEnd := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	s.coordinator.number.Store(1)
+
+	req := transactionalRequest(row, 0)
+	replica.Change(func() { replica.Full = true })
+	w := dial(t, s.Addr)
+	w.Send(req)
+	waitsFor(t, s)
+
+	nextTransaction(replica, partition.Key{Topic: row.ID}, 2)
+	end := logEnd(0)
+	replica.Change(func() { replica.Full = false })
+
+	if code := firstError(w.Receive(req, 1)); code == 0 || logEnd(0) != end {
+		t.Errorf("expected a refusal and log end %d, found error %d and %d", end, code, logEnd(0))
+	}
+}
+
+func TestANewEpochOpensItsOwnTransaction(t *testing.T) {
+	s, row, _ := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	k := partition.Key{Topic: row.ID}
+	replica.Command(&partition.BeginTransaction{Key: k, ProducerID: 9, Number: 1})
+	s.coordinator.number.Store(2)
+
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 9, Epoch: 1}})
+	req := transactionalRequest(row, 0)
+	req.Topics[0].Partitions[0].Records = b.Add(1, nil, nil).Build()
+
+	replica.Change(func() { replica.Full = true })
+	w := dial(t, s.Addr)
+	w.Send(req)
+	waitsFor(t, s)
+
+	replica.Command(&partition.EndTransaction{Key: k, ProducerID: 9, Number: 1, Epoch: 1})
+	replica.Change(func() { replica.Full = false })
+
+	if code := firstError(w.Receive(req, 1)); code != 0 {
+		t.Errorf("expected that the batch is written, found %v", kerr.ErrorForCode(code))
 	}
 }
 

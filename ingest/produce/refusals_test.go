@@ -2,6 +2,7 @@ package produce
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -128,9 +129,78 @@ func TestAForgottenRefusalIsNotOvertaken(t *testing.T) {
 		t.Fatal("batches that come again in order are refused")
 	}
 
+	plain := batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, nil).Build()
+	if code := produced(w, produceRequest(9, strict, 1, -1, plain)).ErrorCode; code != 0 {
+		t.Fatalf("a batch without a producer is refused: %v", kerr.ErrorForCode(code))
+	}
+
 	w.Send(ingesttest.SequenceRequest(strict, 0, 1, 60_000))
 	wiretest.ClosedByPeer(t, w.Conn)
 	if offset, err := writeSequence(dial(t, s.Addr), strict, 0, 0, 60_000); err != nil || offset != 0 {
 		t.Errorf("expected offset 0 for the first batch, found %d, %v", offset, err)
 	}
+}
+
+func TestWhatARefusalHoldsBackAfterAnAbort(t *testing.T) {
+	s, row, _ := twoShards(t)
+	replica := s.Cluster.Replicas[1]
+	k := partition.Key{Topic: row.ID}
+	twoRecords := func(epoch int16, number int32) batch.Batch {
+		p := &batch.Producer{ID: 9, Epoch: epoch, Sequence: number}
+		return batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: p}).Add(1, nil, nil).Add(1, nil, nil).Build()
+	}
+	at := func(epoch int16, number int32) sequence {
+		return sequenceOf(&kmsg.ProduceRequestTopic{}, &kmsg.ProduceRequestTopicPartition{Records: twoRecords(epoch, number)})
+	}
+
+	for _, command := range []any{
+		&partition.BeginTransaction{Key: k, ProducerID: 9, Epoch: 1, Number: 1},
+		&partition.Produce{Key: k, Batch: twoRecords(1, 0)},
+		&partition.Produce{Key: k, Batch: twoRecords(1, 2)},
+		&partition.EndTransaction{Key: k, ProducerID: 9, Epoch: 1, Number: 1},
+	} {
+		if err := replica.Command(command).Err; err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for name, tc := range map[string]struct {
+		refused  []sequence
+		next     sequence
+		expected error
+	}{
+		"right behind its last record":                  {[]sequence{at(1, 2)}, at(1, 4), errNotSentAgain},
+		"an earlier epoch's refusal does not add to it": {[]sequence{at(0, 50), at(1, 0)}, at(1, 4), nil},
+		"an earlier epoch's batch does not pass for it": {[]sequence{at(2, 0)}, at(2, 4), kerr.NotEnoughReplicas},
+	} {
+		var r refusals
+		for _, refused := range tc.refused {
+			r.note(refused, kerr.NotEnoughReplicas)
+		}
+		if err := r.check(tc.next, replica.State(), k); !errors.Is(err, tc.expected) {
+			t.Errorf("%s: expected %v, found %v", name, tc.expected, err)
+		}
+	}
+}
+
+func TestAnOldRefusalClosesTheConnectionBehindAnotherError(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+	row := s.Cluster.AddTopic("strict", 1, map[string]string{"min.insync.replicas": "3"})
+	w := dial(t, s.Addr)
+
+	s.Cluster.Replicas[1].OutOfSync.Store(1)
+	if _, err := writeSequence(w, row, 0, 0, 60_000); err != kerr.NotEnoughReplicas {
+		t.Fatalf("expected NOT_ENOUGH_REPLICAS, found %v", err)
+	}
+	s.Cluster.Replicas[1].OutOfSync.Store(0)
+	s.ageRefusals()
+
+	req := ingesttest.SequenceRequest(row, 0, 1, 60_000)
+	unknown := kmsg.ProduceRequestTopicPartition{Partition: 7}
+	req.Topics[0].Partitions = slices.Insert(req.Topics[0].Partitions, 0, unknown)
+	w.Send(req)
+	if _, err := w.Conn.Read(make([]byte, 1)); err == nil {
+		t.Fatal("expected the connection to be closed, found a response")
+	}
+	wiretest.ClosedByPeer(t, w.Conn)
 }

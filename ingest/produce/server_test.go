@@ -26,6 +26,8 @@ var (
 // testServer serves produce requests alone, without transactions.
 type testServer struct {
 	*ingesttest.Server
+	coordinator coordinator
+
 	mu    sync.Mutex
 	conns []*Conn
 }
@@ -38,6 +40,7 @@ func startServer(t *testing.T, cluster *ingesttest.Cluster) *testServer {
 	h := New(Options{
 		Partitions: s.Partitions, Wire: s.Wire, Conn: func(r *wire.Request) *Conn { return r.Session().(*Conn) },
 		Settings:        func(topic *metadata.Topic) settings.Topic { return defaults.Topic(topic.Config) },
+		Transactions:    &s.coordinator,
 		MaxUncompressed: 128 << 20, Now: time.Now,
 	})
 	s.Start(t, h.API(), nil)
