@@ -43,3 +43,29 @@ func TestAnUnheardLeaderCountsWhileItConfirms(t *testing.T) {
 		expect("it hangs", 0, confirmedFor, false)
 	})
 }
+
+func TestAnUnheardLeaderInDemandCountsUntilARequestFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var gone atomic.Bool
+		u := UnheardLeaders{Ask: func(context.Context, metadata.ReplicaID, []byte) ([]byte, error) {
+			if gone.Load() {
+				return nil, context.DeadlineExceeded
+			}
+			return LeadersResponse([]metadata.LeaderHint{{Shard: 7}}), nil
+		}}
+
+		u.Leads(t.Context(), 2, 7)
+		for i := range 4 {
+			<-time.After(askFor / 2)
+			if !u.Leads(t.Context(), 2, 7) {
+				t.Errorf("retry %d: expected that the leader counts", i)
+			}
+		}
+
+		gone.Store(true)
+		<-time.After(2 * round)
+		if u.Leads(t.Context(), 2, 7) {
+			t.Error("a leader that is gone still counts")
+		}
+	})
+}
