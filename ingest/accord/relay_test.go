@@ -3,6 +3,7 @@ package accord
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,5 +59,53 @@ func TestQuestionsGoRoundACutLink(t *testing.T) {
 			}
 			cancel()
 		}
+	})
+}
+
+func TestACutLinkIsTriedBesideTheQuestions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mended atomic.Bool
+		var tries atomic.Int32
+		third := &Relay{Direct: func(context.Context, metadata.ReplicaID, []byte) ([]byte, error) { return []byte("round"), nil }}
+		r := &Relay{
+			Others: func() []metadata.ReplicaID { return []metadata.ReplicaID{2, 3} },
+			Direct: func(ctx context.Context, to metadata.ReplicaID, q []byte) ([]byte, error) {
+				answer := make(chan []byte, 1)
+				switch {
+				case to == 3:
+					third.Hear(1, q, func(b []byte) { answer <- b })
+				case mended.Load():
+					time.AfterFunc(time.Millisecond, func() { answer <- []byte("direct") })
+				default:
+					tries.Add(1)
+				}
+
+				select {
+				case b := <-answer:
+					return b, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			},
+		}
+		expect := func(when string, after time.Duration, want string) {
+			t.Helper()
+			<-time.After(after)
+			if got, err := r.Ask(t.Context(), 2, []byte("q")); string(got) != want {
+				t.Fatalf("%s: expected %q, found %q, %v", when, want, got, err)
+			}
+			synctest.Wait()
+		}
+
+		expect("the link is cut", 0, "")
+		expect("it is tried again", relayFor+time.Second, "round")
+		expect("that has failed", answerWait+time.Second, "round")
+		if n := tries.Load(); n != 2 {
+			t.Errorf("expected two tries of the cut link, found %d", n)
+		}
+
+		mended.Store(true)
+		expect("it is mended", relayFor, "round")
+		expect("the try has outlasted its question", time.Second, "direct")
 	})
 }
