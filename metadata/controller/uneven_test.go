@@ -86,3 +86,37 @@ func TestLeadersOfOneBusyBroker(t *testing.T) {
 		}
 	}
 }
+
+// clusterLeading has a broker for each list, which leads shards with those loads in MiB/s.
+func clusterLeading(loads [][]int64) *metadata.Cluster {
+	all := brokers(len(loads))
+	c := metadata.NewCluster(metadata.ClusterInfo{}, all, nil, nil)
+	c.Loads = map[metadata.ShardID]metadata.Load{}
+
+	for i, home := range all {
+		for _, load := range loads[i] {
+			s := &metadata.Shard{ID: metadata.ShardID(len(c.Shards) + 1), Home: home.ID}
+			for _, b := range all {
+				s.Replicas = append(s.Replicas, replicaOn(b))
+			}
+			c.Shards = append(c.Shards, s)
+			c.Loads[s.ID] = metadata.Load{BytesPerSecond: load << 20}
+		}
+	}
+	return c
+}
+
+func TestIdleLeadersLeaveABusyBrokerThatHasTooMany(t *testing.T) {
+	c := clusterLeading([][]int64{{100, 0, 0, 0}, {0}, {0}})
+	if steps, _ := Plan(c, Goal{Even: true, ShardsPerBroker: 2}); len(steps) != 2 {
+		t.Errorf("expected that two leaders move, found %+v", steps)
+	}
+}
+
+func TestAMoveForTheNumbersDoesNotHideOneForTheLoad(t *testing.T) {
+	// The third broker gets a leader either way: the first one's for the load, the second one's for the numbers.
+	c := clusterLeading([][]int64{{20, 20}, {0, 0, 0}, {0}})
+	if !movesForLoad(c, Goal{ShardsPerBroker: 2}) {
+		t.Error("expected a move for the load")
+	}
+}
