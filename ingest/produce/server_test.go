@@ -23,7 +23,7 @@ var (
 	writeSequence  = ingesttest.WriteSequence
 )
 
-// testServer serves produce requests alone, without transactions.
+// testServer serves produce requests alone.
 type testServer struct {
 	*ingesttest.Server
 	coordinator coordinator
