@@ -117,7 +117,7 @@ func TestAReusedSequenceFailsTheTransactionOnItsConnection(t *testing.T) {
 }
 
 func TestADeposedLeaderConfirmsNoDuplicateOfATransaction(t *testing.T) {
-	s, row, _ := twoShards(t)
+	s, row, logEnd := twoShards(t)
 	replica := s.Cluster.Replicas[1]
 	replica.Command(&partition.BeginTransaction{Key: partition.Key{Topic: row.ID}, ProducerID: 9, Number: 1})
 
@@ -137,6 +137,9 @@ func TestADeposedLeaderConfirmsNoDuplicateOfATransaction(t *testing.T) {
 	nextTransaction(replica, partition.Key{Topic: row.ID}, 2)
 	w.Send(transactionalRequest(row, 1))
 	wiretest.ClosedByPeer(t, w.Conn)
+	if end := logEnd(0); end != 2 {
+		t.Errorf("expected only the aborted batch and its marker, found log end %d", end)
+	}
 }
 
 func nextTransaction(replica *ingesttest.Replica, k partition.Key, number uint64) {
