@@ -27,7 +27,7 @@ type proposed struct {
 	// second batch from being taken before its first comes back.
 	dropped map[producerKey]droppedBatch
 	// reused holds the transactions whose first batch had a sequence of an earlier one.
-	reused map[reuse]struct{}
+	reused reuses
 	// slots holds the coordinator slots that have writes in flight.
 	slots map[uint32]runningSlot
 	// freezing are the partitions of a Freeze in flight.

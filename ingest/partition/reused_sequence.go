@@ -14,6 +14,28 @@ type reuse struct {
 	transaction, source uint64
 }
 
+// reuses is the set of the newest maxDropped. An entry matters only for the batches that were in flight behind its first.
+type reuses struct {
+	has   map[reuse]bool
+	order deque[reuse]
+}
+
+func (s *reuses) add(r reuse) {
+	if s.has[r] {
+		return
+	}
+	if s.has == nil {
+		s.has = map[reuse]bool{}
+	}
+
+	if s.order.len() == maxDropped {
+		delete(s.has, *s.order.at(0))
+		s.order.pop()
+	}
+	s.has[r] = true
+	s.order.push(r)
+}
+
 // repeatableSince is the first offset of what a batch may repeat, or none. A transactional batch
 // repeats only those of its own transaction: after an abort, librdkafka gives new records the
 // sequences for which it had no response.
@@ -46,10 +68,7 @@ func (r *proposed) refuseReuse(pr *proposal, run *runningProducer, c *Produce) e
 	}
 
 	if c.Source != 0 {
-		if r.reused == nil || len(r.reused) >= maxDropped {
-			r.reused = make(map[reuse]struct{})
-		}
-		r.reused[reuse{pr.producer, run.number, c.Source}] = struct{}{}
+		r.reused.add(reuse{pr.producer, run.number, c.Source})
 	}
 	return fmt.Errorf("expected sequence %d, found %d: %w", nextSequence(run.last), pr.first, errSequenceReused)
 }
@@ -63,7 +82,7 @@ func (r *proposed) checkAccepted(pr *proposal, run *runningProducer, c *Produce)
 	if c.Transaction != run.number {
 		return fmt.Errorf("expected a batch of transaction %d, found one of %d: %w", run.number, c.Transaction, ErrNoTransaction)
 	}
-	if _, failed := r.reused[reuse{pr.producer, run.number, c.Source}]; failed {
+	if r.reused.has[reuse{pr.producer, run.number, c.Source}] {
 		return errSequenceReused
 	}
 	return nil

@@ -101,3 +101,25 @@ func TestReusedSequencesOfSeveralProducersAreRemembered(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheOldestReusedSequenceIsForgotten(t *testing.T) {
+	d := newDriver(t, Options{})
+	k := key(1, 0)
+	d.create(k)
+	d.must(begin(k, 9, 0, 1))
+	d.must(&Produce{Key: k, Batch: within(9, 0, 0, 1)})
+	d.must(end(k, 9, 0, 1, false))
+	d.must(begin(k, 9, 0, 2))
+
+	refuse := func(sequence int32, source uint64) {
+		_, err := d.do(&Produce{Key: k, Batch: within(9, 0, sequence, 1), Transaction: 2, Source: source})
+		wantErr(t, err, errSequenceReused)
+	}
+	for source := range uint64(maxDropped + 1) {
+		refuse(0, source+1)
+	}
+
+	refuse(1, 2)
+	refuse(1, maxDropped+1)
+	want(t, "entries", len(d.s.proposed.reused.has), maxDropped)
+}
