@@ -100,7 +100,10 @@ func processFailure(err error) *remote.Failure {
 	}
 
 	var exit *exec.ExitError
-	if errors.As(failed.Err, &exit) {
+	if errors.As(failed.Err, &exit) && !exit.Exited() {
+		return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("the credential_process, which gives the keys for the store, has failed: it passed its deadline or crashed: %w", exit)}
+	}
+	if exit != nil {
 		return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("the credential_process, which gives the keys for the store, has failed: %w", exit)}
 	}
 	return &remote.Failure{Code: remote.CodeNoKeys, Err: errors.New("the credential_process gives no keys for the store: expected nothing but their JSON as its output; run it to see what it prints")}
