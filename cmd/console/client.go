@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -128,6 +129,9 @@ func probe(web http.Client, before *http.Request) error {
 func noResponse(host string, err error) error {
 	if errors.As(err, new(*net.DNSError)) {
 		return fmt.Errorf("no broker responds at %s, since the name server (DNS) has given no address: %w", host, errors.Unwrap(err))
+	}
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		return fmt.Errorf("the certificate of %s is not trusted: name the broker as its certificate does, and give the authority that has signed it: %w", host, errors.Unwrap(err))
 	}
 	return fmt.Errorf("no broker responds at %s: name the http.listener of one with --http: %w", host, errors.Unwrap(err))
 }

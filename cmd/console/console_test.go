@@ -64,3 +64,17 @@ func TestReclaimSaysWhenRecordsAreGone(t *testing.T) {
 		}
 	}
 }
+
+func TestUntrustedBrokerIsNotCalledSilent(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+
+	cmd := StatusCommand()
+	cmd.SilenceUsage, cmd.SilenceErrors = true, true
+	cmd.SetArgs([]string{"--http", server.URL})
+
+	err := cmd.ExecuteContext(t.Context())
+	if !strings.Contains(fmt.Sprint(err), "is not trusted") {
+		t.Errorf("expected that the certificate is not trusted, found %v", err)
+	}
+}
