@@ -164,6 +164,7 @@ func (c *Controller) Run(ctx context.Context) {
 func (c *Controller) step(ctx context.Context) error {
 	if !c.c.View.Health().Healthy {
 		c.presence.forget()
+		c.uneven.forget()
 		return nil // nothing can be written, and what the view says may be old
 	}
 	cl, wishes := c.c.View.Cluster(), c.c.Wishes()

@@ -33,6 +33,14 @@ func (u *unevenness) isNew(cl *metadata.Cluster, g Goal, now time.Time) bool {
 	return uneven && now.Sub(u.since) < unevenFor
 }
 
+// forget is for an outage of the metadata store, in which no shard can report.
+func (u *unevenness) forget() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	u.since = time.Time{}
+}
+
 // movesForLoad tells that a leader would move which stays if only the numbers of leaders are evened.
 func movesForLoad(cl *metadata.Cluster, g Goal) bool {
 	if len(cl.Loads) == 0 {

@@ -36,6 +36,9 @@ func TestLeadersWaitForTheLoadsOfAllShards(t *testing.T) {
 	expect("the load turns uneven", time.Hour, 12, 0, false)
 	expect("it stays so", unevenFor, 12, 0, true)
 
+	office.uneven.forget()
+	expect("nobody could report", unevenFor, 12, 0, false)
+
 	home := c.Shards[0].Home
 	c.Shards[0].Home = c.Shards[1].Home
 	expect("a leader is to move for the numbers", time.Second, 0, 0, true)
