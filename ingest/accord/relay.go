@@ -49,7 +49,7 @@ func (r *Relay) Ask(ctx context.Context, to metadata.ReplicaID, question []byte)
 	// A third broker that hangs keeps its connections, and must not keep the question.
 	ctx, cancel := context.WithTimeout(ctx, answerWait)
 	defer cancel()
-	if w, ok := r.ways.Load(to); ok && slices.Contains(r.Others(), w.(way).via) {
+	if w, ok := r.ways.Load(to); ok {
 		answer, err := r.askVia(ctx, w.(way).via, to, question)
 		if err != nil {
 			r.ways.CompareAndDelete(to, w)

@@ -3,7 +3,6 @@ package accord
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -109,25 +108,4 @@ func TestACutLinkIsTriedBesideTheQuestions(t *testing.T) {
 		expect("it is mended", relayFor, "round")
 		expect("the try has outlasted its question", time.Second, "direct")
 	})
-}
-
-func TestNoQuestionGoesByABrokerThatIsDown(t *testing.T) {
-	alive, reached := []metadata.ReplicaID{2, 3}, metadata.ReplicaID(3)
-	r := &Relay{
-		Others: func() []metadata.ReplicaID { return slices.Clone(alive) },
-		Direct: func(_ context.Context, to metadata.ReplicaID, _ []byte) ([]byte, error) {
-			if to != reached {
-				return nil, context.DeadlineExceeded
-			}
-			return nil, nil
-		},
-	}
-	if _, err := r.Ask(t.Context(), 2, nil); err == nil {
-		t.Fatal("expected that the direct link fails")
-	}
-
-	alive, reached = alive[:1], 2
-	if _, err := r.Ask(t.Context(), 2, nil); err != nil {
-		t.Errorf("expected that the direct link is used, found %v", err)
-	}
 }
