@@ -87,7 +87,7 @@ func (s *groupHandler) findCoordinator(r *wire.Request, key string, kind int8) k
 	id := slots[metadata.CoordinatorSlot(key, len(slots))]
 	leader, term, ok := s.cluster.Leader(id)
 	if !ok || s.unsure(id, leader, term) {
-		return fail(kerr.CoordinatorNotAvailable, "the coordinator's shard has no leader at the moment")
+		return fail(kerr.CoordinatorNotAvailable, "this broker knows no leader of the coordinator's shard at the moment")
 	}
 	if b, ok := s.Broker(int32(leader), r.Listener()); ok {
 		c.NodeID, c.Host, c.Port = int32(b.ID), b.KafkaHost, b.KafkaPort

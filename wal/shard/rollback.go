@@ -228,7 +228,7 @@ func (g *rollbackGuard) tick() {
 	}
 
 	if g.waiting == behindTimeouts*g.o.ElectionTicks {
-		g.o.Logger.Error("the shard has no leader, and this replica cannot be one", "reason", g.err())
+		g.o.Logger.Error("the shard has no leader that this replica hears, and this replica cannot be one", "reason", g.err())
 	}
 }
 
