@@ -360,7 +360,7 @@ func (r *Replay) elsewhere(ctx context.Context, p *Partition) (bool, error) {
 	if !helps() && !r.parted && time.Since(r.looked) >= againAfter {
 		t, err := r.o.Again(ctx)
 		if err != nil {
-			return false, fmt.Errorf("the output is incomplete: an object is gone, and looking for its records in the store failed: %w", err)
+			return false, fmt.Errorf("the output is incomplete: an object could not be read, and looking for its records in the store failed: %w", err)
 		}
 		r.moved, r.looked = map[int32]Partition{}, time.Now()
 		r.parted = !t.continues(r.topic)
