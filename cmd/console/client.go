@@ -131,7 +131,10 @@ func noResponse(host string, err error) error {
 		return fmt.Errorf("no broker responds at %s, since the name server (DNS) has given no address: %w", host, errors.Unwrap(err))
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
-		return fmt.Errorf("the certificate of %s is not trusted: name the broker as its certificate does, and give the authority that has signed it: %w", host, errors.Unwrap(err))
+		return fmt.Errorf("the certificate of %s is not trusted: check its dates, its names and the authority that has signed it: %w", host, errors.Unwrap(err))
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		return fmt.Errorf("%s refuses the TLS connection: check this client's certificate (--tls-cert): %w", host, op)
 	}
 	return fmt.Errorf("no broker responds at %s: name the http.listener of one with --http: %w", host, errors.Unwrap(err))
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -76,5 +77,17 @@ func TestUntrustedBrokerIsNotCalledSilent(t *testing.T) {
 	err := cmd.ExecuteContext(t.Context())
 	if !strings.Contains(fmt.Sprint(err), "is not trusted") {
 		t.Errorf("expected that the certificate is not trusted, found %v", err)
+	}
+}
+
+func TestBrokerThatRefusesTheClientIsNotCalledSilent(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.NotFoundHandler())
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: tls.VersionTLS12}
+	server.StartTLS()
+	defer server.Close()
+
+	err := probe(*server.Client(), httptest.NewRequestWithContext(t.Context(), http.MethodGet, server.URL, nil))
+	if !strings.Contains(fmt.Sprint(err), "refuses the TLS connection") {
+		t.Errorf("expected a refusal, found %v", err)
 	}
 }

@@ -122,7 +122,7 @@ func (c *Cluster) judgeLeaders() {
 	silent := slices.ContainsFunc(needed, func(id metadata.BrokerID) bool { return c.state(id) == Silent })
 	if silent || c.metadataStale && len(needed) > 0 {
 		what += ", unless this broker is only cut off from their leaders"
-		do = fmt.Sprintf("First ask %s, with `thermocline status` on that machine: if that shows leaders, mend this broker's network instead. %s", named("broker", needed), do)
+		do = fmt.Sprintf("First ask %s, with `thermocline status --config FILE` on that machine: if that shows leaders, mend this broker's network instead. %s", named("broker", needed), do)
 	} else if unseen {
 		what += ", unless their brokers run and have only lost etcd"
 	}
@@ -142,7 +142,7 @@ func judgeSilentLeaders(c *Cluster) {
 
 	if len(shards) > 0 {
 		c.find(Critical, "brokers", fmt.Sprintf("it is not known whether partitions in %s take writes: their followers hear %s, and this broker gets no response from there",
-			named("shard", shards), named("broker", leaders)), "Ask there, with `thermocline status` on that machine. Check whether it runs, and whether its peer port can be reached from here."+c.linkCauses(leaders...))
+			named("shard", shards), named("broker", leaders)), "Ask there, with `thermocline status --config FILE` on that machine. Check whether it runs, and whether its peer port can be reached from here."+c.linkCauses(leaders...))
 	}
 }
 
