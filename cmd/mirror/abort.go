@@ -8,8 +8,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"thermocline/metadata"
-	"thermocline/metadata/settings"
 	"thermocline/wal/batch"
 	"thermocline/wal/sleep"
 )
@@ -20,11 +18,8 @@ const abortWithin = 30 * time.Second
 // abortOpen aborts the transactions that the source has left open in a mirror. Their markers come in as
 // copies, before the cut-over: so the partition forgets those producers, whose ids the target may give out too.
 func (m *mirror) abortOpen(ctx context.Context, topic string, c config) error {
-	// No copy has a later epoch.
-	epoch := metadata.FirstEpochBase(map[string]string{settings.EpochBase: c.value(settings.EpochBase)}) - 1
-
 	for began := time.Now(); ; {
-		err := m.tryAbortOpen(ctx, topic, epoch)
+		err := m.tryAbortOpen(ctx, topic, c.lastCopiedEpoch())
 		if err == nil {
 			return nil
 		}

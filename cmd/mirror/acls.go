@@ -71,7 +71,7 @@ func (m *mirror) concerns(r rule, s *survey) bool {
 	case r.resource != kmsg.ACLResourceTypeTopic || r.permission == kmsg.ACLPermissionTypeDeny || r.name == "*":
 		return true
 	case r.pattern == kmsg.ACLResourcePatternTypeLiteral:
-		_, moved := slices.BinarySearch(s.moved, r.name)
+		_, moved := slices.BinarySearchFunc(s.moved, r.name, func(t *topic, name string) int { return strings.Compare(t.name, name) })
 		return m.named(r.name) && !moved
 	}
 	return m.named(r.name) || slices.ContainsFunc(s.mirrors, func(t *topic) bool { return strings.HasPrefix(t.name, r.name) })

@@ -54,6 +54,7 @@ type read struct {
 
 var (
 	errUnanswered = errors.New("the response leaves the partition out")
+	errTrimmed    = errors.New("has just left the log")
 	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election: " + startAnew)
 )
 
@@ -105,7 +106,7 @@ func (c *cluster) fetch(ctx context.Context, reads ...*read) {
 func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
-		return fmt.Errorf("offset %d has just left the log", r.offset) // the next survey tells more
+		return fmt.Errorf("offset %d %w", r.offset, errTrimmed) // the next survey tells more
 	case err != nil:
 		return err
 	case p.DivergingEpoch.EndOffset >= 0:

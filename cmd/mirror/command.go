@@ -163,7 +163,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		if !o.ask {
 			in = nil
 		}
-		if err := m.cutOver(ctx, o.quiet, in); err != nil {
+		if err := (cuttingOver{m}).cutOver(ctx, o.quiet, in); err != nil {
 			return err
 		}
 		return m.cutOverQuotas(ctx)

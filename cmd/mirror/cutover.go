@@ -20,9 +20,12 @@ import (
 	"thermocline/wal/sleep"
 )
 
+// cuttingOver has the steps of a cut-over that asks the source.
+type cuttingOver struct{ *mirror }
+
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
 // opens them to producers. answers is nil unless a person is to say that the clients have stopped.
-func (m *mirror) cutOver(ctx context.Context, quiet time.Duration, answers io.Reader) error {
+func (m cuttingOver) cutOver(ctx context.Context, quiet time.Duration, answers io.Reader) error {
 	if err := m.checkFirst(ctx); err != nil {
 		return err
 	}
@@ -33,41 +36,87 @@ func (m *mirror) cutOver(ctx context.Context, quiet time.Duration, answers io.Re
 		return err
 	}
 
-	var before usage
-	var since time.Time
-	r, err := m.run(ctx, false, func(r *round) bool {
-		reason := r.inUse(before)
-		if reason != "" {
-			m.say.once("waiting: %s", reason)
-		}
-		still := r.whole && reason == "" && len(before.ends) == len(r.pairs)
-		if !still {
-			since = time.Now()
-		}
-		before = r.usage()
-		// A round that has only just copied a transaction has not seen that it is open.
-		if !still || time.Since(since) < quiet || slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew }) {
-			return r.done()
-		}
-
-		// Since the first check, groups may have been set back, and topics may have come and gone.
-		m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
-		if !m.acceptLoss {
-			m.checkReaders(ctx, &r.survey, r.groups)
-		}
-		return len(r.first()) == 0
-	})
+	r, err := m.awaitQuiet(ctx, quiet)
 	if err != nil {
 		return err
 	}
 	if err := m.renewCopies(ctx, r.groups); err != nil {
 		return err
 	}
-	return m.release(ctx, names(r.mirrors))
+	return m.release(ctx, names(r.mirrors), names(r.moved))
+}
+
+// awaitQuiet returns the round after which the topics may be opened.
+func (m cuttingOver) awaitQuiet(ctx context.Context, quiet time.Duration) (*round, error) {
+	var before usage
+	var since time.Time
+	var checked bool
+
+	return m.run(ctx, false, func(r *round) bool {
+		reason := r.inUse(before)
+		if reason != "" {
+			m.say.once("waiting: %s", reason)
+		}
+
+		now := r.usage()
+		still := r.whole && reason == "" && maps.Equal(before.ends, now.ends) && maps.Equal(before.offsets, now.offsets)
+		if !still {
+			since, checked = time.Now(), false
+		}
+		before = now
+
+		// A round that has only just copied a transaction has not seen that it is open.
+		if r.done() || !still || time.Since(since) < quiet || slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew }) {
+			return r.done()
+		}
+
+		// Since the first check, groups may have been set back, and topics may have come and gone.
+		// That check can take minutes, so one more round must find the source unchanged.
+		if !checked && !m.acceptLoss {
+			m.checkReaders(ctx, &r.survey, r.groups)
+			checked = len(r.first()) == 0
+			return false
+		}
+
+		m.target.checkTopicRights(ctx, &r.troubles, names(r.mirrors))
+		if !m.acceptLoss {
+			m.checkLogEnds(ctx, &r.survey)
+			m.source.checkPendingCommits(ctx, r)
+		}
+		return len(r.first()) == 0
+	})
+}
+
+const transactionOpen = "a transaction is open in %v: if it outlasts its producer's transaction.timeout.ms, see kafka-transactions.sh find-hanging"
+
+// awaitTransactions goes on copying until the transactions that are open now have ended. One that hangs never does.
+func (m cuttingOver) awaitTransactions(ctx context.Context) error {
+	firstEnds := map[place]int64{}
+
+	_, err := m.run(ctx, false, func(r *round) bool {
+		ended := r.whole
+		for _, p := range r.pairs {
+			_, seen := firstEnds[p.place()]
+			if !seen {
+				firstEnds[p.place()] = p.to.end
+			}
+
+			open := p.stable < firstEnds[p.place()]
+			if open && seen {
+				m.say.once("clients may still run: "+transactionOpen, p)
+			}
+			ended = ended && !open
+		}
+		return ended
+	})
+	return err
 }
 
 // awaitConfirmation goes on copying until a line is entered. A producer that seldom writes looks like one that has stopped.
-func (m *mirror) awaitConfirmation(ctx context.Context, answers io.Reader) error {
+func (m cuttingOver) awaitConfirmation(ctx context.Context, answers io.Reader) error {
+	if err := m.awaitTransactions(ctx); err != nil {
+		return err
+	}
 	m.say.line("all checks have passed: stop the producers and consumers now, and then press Enter")
 
 	// A read of the terminal cannot be cancelled. It ends with the process.
@@ -88,7 +137,7 @@ func (m *mirror) awaitConfirmation(ctx context.Context, answers io.Reader) error
 
 // checkFirst catches up, and fails if a right is lacking, or if applications would get other records here than in the source.
 // Clients may still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
-func (m *mirror) checkFirst(ctx context.Context) error {
+func (m cuttingOver) checkFirst(ctx context.Context) error {
 	const attempts = 3 // A comparison fails when a leader changes under it.
 
 	for left := attempts; ; left-- {
@@ -116,13 +165,15 @@ func (m *mirror) checkFirst(ctx context.Context) error {
 // checkReaders notes where a group would get other records here than in the source, although the logs are equal.
 func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	m.target.checkLeftBehind(ctx, s)
+	m.checkMoved(ctx, s)
+	s.checkAltered()
 	s.checkStale(groups)
 	s.checkAhead(groups)
 	m.checkRetention(ctx, s, groups)
 }
 
 // compareKeys compares the compacted partitions of a survey, and goes on copying meanwhile.
-func (m *mirror) compareKeys(ctx context.Context, s *survey) error {
+func (m cuttingOver) compareKeys(ctx context.Context, s *survey) error {
 	compacted := slices.DeleteFunc(slices.Clone(s.pairs), func(p *pair) bool { return !p.compacted })
 	if len(compacted) == 0 {
 		return nil
@@ -165,7 +216,7 @@ func (r *round) inUse(before usage) string {
 			return fmt.Sprintf("producers still write to %s in the source: stop them", p.from.topic)
 		}
 		if p.open && !p.grew {
-			return fmt.Sprintf("a transaction is open in %v: it ends with its producer's transaction.timeout.ms at the latest", p)
+			return fmt.Sprintf(transactionOpen, p)
 		}
 	}
 	for _, g := range r.groups {
@@ -186,8 +237,8 @@ func (r *round) inUse(before usage) string {
 
 func (c *choice) allTopics() bool { return c.Topics.text == ".*" && c.Exclude.text == "" }
 
-// release makes ordinary topics of mirrors.
-func (m *mirror) release(ctx context.Context, topics []string) error {
+// release makes ordinary topics of mirrors. Those of an earlier cut-over still have their notes if that was stopped.
+func (m *mirror) release(ctx context.Context, topics, earlier []string) error {
 	for _, name := range topics {
 		if err := m.alter(ctx, name, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: settings.MirrorOf}); err != nil {
 			return fmt.Errorf("cutting over %s (the same command does the rest): %w", name, err)
@@ -203,7 +254,7 @@ func (m *mirror) release(ctx context.Context, topics []string) error {
 	}
 	m.say.line("%s cut over: start producers and consumers with the new bootstrap address", count(len(topics), "topic"))
 
-	m.notes.forgetCopies(ctx, topics)
+	m.notes.forgetCopies(ctx, slices.Concat(topics, earlier))
 	return nil
 }
 
@@ -257,5 +308,5 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 			return err
 		}
 	}
-	return m.release(ctx, topics)
+	return m.release(ctx, topics, nil)
 }

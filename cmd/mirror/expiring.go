@@ -37,19 +37,23 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 
 	for _, g := range groups {
 		for _, p := range slices.Concat(g.positions, g.onlyHere) {
-			first := kept[p.pair.to.topic][p.pair.to.partition].Offset // 0 if nothing expires
+			first := kept[p.pair.to.topic][p.pair.to.partition] // Its offset is 0 if nothing expires
 			s.add(m.checkUnread(ctx, p.pair, p.next(), first), "group %q in %v", g.name, p.pair)
 		}
 	}
 }
 
 // checkUnread fails if the first record that the source has from next on will be deleted here: as one
-// of those that have expired, below kept, or for the partition's size.
-func (m *mirror) checkUnread(ctx context.Context, p *pair, next, kept int64) error {
+// of those that have expired, below first, or for the partition's size.
+func (m *mirror) checkUnread(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) error {
 	const remedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
 
 	// An expired batch stays behind a younger one, but only until compaction removes that one.
-	expiresAnywhere := p.compacted && p.retentionMillis != noLimit
+	// Nor does a batch from the future hold it, since that may age from its upload.
+	fromFuture := first.Timestamp > time.Now().Add(time.Minute).UnixMilli()
+	expiresAnywhere := (p.compacted || fromFuture) && p.retentionMillis != noLimit
+
+	kept := first.Offset
 	if next >= kept && !expiresAnywhere && p.retentionBytes == noLimit {
 		return nil
 	}

@@ -287,6 +287,9 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			continue
 		}
 
+		if g.moved && len(due) > 0 {
+			m.say.once("warning: group %q has read in the target, and now gets the offsets that it has in the source: if it has moved, leave it out (--groups)", g.name)
+		}
 		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
 }

@@ -112,7 +112,9 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		copied := time.Since(copying)
 		m.followStarts(ctx, s)
 		r.groups = m.groups(ctx, s)
-		m.followGroups(ctx, s, r.groups)
+		if len(r.groups) > 0 && (!follow || m.target.stillMirrors(ctx, s)) {
+			m.followGroups(ctx, s, r.groups)
+		}
 		m.overhead = time.Since(began) - copied
 		m.trend.add(sample{time.Now(), m.meter.total(), s.lag()})
 	}

@@ -17,8 +17,8 @@ type survey struct {
 	troubles
 	// missing are chosen topics that the target lacks, mirrors those that it has as mirrors.
 	missing, mirrors []*topic
-	// moved are the names of those that have been cut over.
-	moved []string
+	// moved are those that have been cut over.
+	moved []*topic
 	pairs []*pair // of the mirrors, by topic and number
 	// onlyInTarget are the names of chosen topics that the source does not show.
 	onlyInTarget []string
@@ -43,6 +43,8 @@ type pair struct {
 	retentionBytes, retentionMillis int64
 	// open: a transaction was open at the end of the copy when it was surveyed.
 	open bool
+	// stable is where the first such transaction began, or where the copy ended.
+	stable int64
 	// grew: something has been copied since.
 	grew bool
 	last lastBatch
@@ -68,6 +70,8 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	if from.Cluster == to.Cluster {
 		return stuck("source and target are the same cluster: name the target with --bootstrap-server")
 	}
+
+	s.checkCoordinators(from.Topics)
 
 	s.sourceID = from.Cluster
 	for _, d := range to.Topics.Sorted() {
@@ -126,6 +130,7 @@ func (m *mirror) sort(ctx context.Context, s *survey, topics []*topic) error {
 	for _, t := range topics {
 		var fromErr, toErr error
 		t.fromConfig, fromErr = configOf(from, t.name)
+		t.fromConfig.translate()
 		t.toConfig, toErr = configOf(to, t.name)
 		switch origin := t.toConfig.value(settings.MirrorOf); {
 		case s.add(cmp.Or(fromErr, toErr), "settings of %s", t.name):
@@ -134,7 +139,7 @@ func (m *mirror) sort(ctx context.Context, s *survey, topics []*topic) error {
 		case origin != "":
 			s.add(stuck("the target mirrors another one of that name, since deleted or of another cluster: "+startAnew), "topic %s", t.name)
 		case t.toConfig.own(settings.EpochBase):
-			s.moved = append(s.moved, t.name)
+			s.moved = append(s.moved, t)
 		default:
 			s.add(stuck("the target has a topic of that name that is not a mirror: delete it there, or leave it out (--exclude)"), "topic %s", t.name)
 		}
@@ -159,16 +164,15 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 			p.retentionBytes = t.fromConfig.limit("retention.bytes")
 			p.retentionMillis = t.fromConfig.limit("retention.ms")
 
-			var stable int64
 			var err error
-			for i, into := range []*int64{&p.to.start, &p.to.end, &stable, &p.from.start, &p.from.end} {
+			for i, into := range []*int64{&p.to.start, &p.to.end, &p.stable, &p.from.start, &p.from.end} {
 				listed, ok := lists[i].Lookup(t.name, n)
 				if !ok {
 					listed.Err = cmp.Or(failed[i], errUnanswered)
 				}
 				*into, err = listed.Offset, cmp.Or(err, listed.Err)
 			}
-			if p.open = stable < p.to.end; !s.add(cmp.Or(err, p.check()), "%v", p) {
+			if p.open = p.stable < p.to.end; !s.add(cmp.Or(err, p.check()), "%v", p) {
 				s.pairs = append(s.pairs, p)
 			}
 		}

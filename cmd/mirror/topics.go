@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
 )
 
@@ -42,6 +43,27 @@ func (c config) value(name string) string {
 func (c config) own(name string) bool { return c[name].Source == kmsg.ConfigSourceDynamicTopicConfig }
 
 func (c config) compacts() bool { return strings.Contains(c.value("cleanup.policy"), "compact") }
+
+// lastCopiedEpoch is the highest leader epoch that a batch from the source can have.
+func (c config) lastCopiedEpoch() int32 {
+	return metadata.FirstEpochBase(map[string]string{settings.EpochBase: c.value(settings.EpochBase)}) - 1
+}
+
+// translate writes the source's settings as the target does.
+func (c config) translate() {
+	if size := c["retention.bytes"]; strings.HasPrefix(size.MaybeValue(), "-") {
+		size.Value = kadm.StringPtr("-1")
+		c["retention.bytes"] = size
+	}
+
+	// Before Kafka 3.6, one setting limits timestamps in both directions.
+	both, isOld := c["message.timestamp.difference.max.ms"]
+	for _, name := range []string{"message.timestamp.before.max.ms", "message.timestamp.after.max.ms"} {
+		if _, known := c[name]; isOld && !known {
+			c[name] = both
+		}
+	}
+}
 
 // refuses tells the values that older brokers refuse, together with all else in the request.
 // Those before 0.2.0 describe no thermocline.table.
@@ -148,6 +170,27 @@ func (m *mirror) followStarts(ctx context.Context, s *survey) {
 		r, err := m.target.DeleteRecords(ctx, starts)
 		s.add(cmp.Or(err, r.Error()), "moving log starts in the target")
 	}
+}
+
+// checkAltered notes the mirrors that somebody has trimmed or given more partitions in the target.
+func (s *survey) checkAltered() {
+	for _, t := range s.mirrors {
+		if len(t.to.Partitions) > len(t.from.Partitions) {
+			s.add(stuck("it has more partitions in the target, so keys would go to other ones: "+startAnew), "topic %s", t.name)
+		}
+	}
+
+	for _, p := range s.pairs {
+		if p.to.start > p.from.start {
+			s.add(stuck(fmt.Sprintf("starts at offset %d in the source, at %d in the target: %s", p.from.start, p.to.start, startAnew)), "%v", p)
+		}
+	}
+}
+
+// stillMirrors tells that no topic has been cut over since the survey. A cut-over deletes the notes of copied offsets.
+func (c *cluster) stillMirrors(ctx context.Context, s *survey) bool {
+	mirrors, err := c.mirrorsAmong(ctx, names(s.mirrors))
+	return !s.add(err, "the target's topics") && len(mirrors) == len(s.mirrors)
 }
 
 // checkLeftBehind notes the mirrors in the target whose topics the source has deleted. No cut-over would open them,

@@ -17,7 +17,7 @@ type stuck string
 // Error implements error.
 func (s stuck) Error() string { return string(s) }
 
-const startAnew = "delete the topic in the target, and it is copied again"
+const startAnew = "delete the topic in the target, and it is copied again (with the source's offsets, also for a group that has moved)"
 
 // lasts tells whether trying again will not help.
 func lasts(err error) bool {

@@ -62,11 +62,9 @@ func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
 // compare reads a partition from both clusters, as far as it has been copied. Of a
 // compacted one the target may have more: what the source has cleaned away since, but for deleted keys.
 func (m *mirror) compare(ctx context.Context, p *pair) error {
-	if p.to.start > p.from.start {
-		return stuck(fmt.Sprintf("starts at offset %d in the source, at %d in the target", p.from.start, p.to.start))
-	}
-	source := cursor{m.source, read{log: &p.from, offset: p.from.start}, p.to.end}
-	target := cursor{m.target, read{log: &p.to, offset: p.from.start}, p.to.end}
+	start := max(p.from.start, p.to.start)
+	source := cursor{m.source, read{log: &p.from, offset: start}, p.to.end}
+	target := cursor{m.target, read{log: &p.to, offset: start}, p.to.end}
 	deleted := newDeletedKeys()
 	for {
 		theirs, err := source.next(ctx)
@@ -130,7 +128,9 @@ func (m *mirror) verify(ctx context.Context) error {
 	}
 	groups := m.groups(ctx, s)
 	pending := m.pending(ctx, s, groups)
-	if !m.acceptLoss {
+	if m.acceptLoss {
+		s.checkAltered()
+	} else {
 		m.checkReaders(ctx, s, groups)
 	}
 	err := m.compareAll(ctx, s, s.pairs)
@@ -158,15 +158,31 @@ func (m *mirror) compareAll(ctx context.Context, s *survey, pairs []*pair) error
 	readers.SetLimit(stepsAtOnce)
 	for _, p := range pairs {
 		readers.Go(func() error {
-			err := m.compare(ctx, p)
-			if err == nil && p.compacted && !m.acceptLoss {
-				err = m.checkSizeOfKeys(ctx, p)
-			}
-			s.add(err, "%v", p)
+			s.add(m.compareWhatIsLeft(ctx, p), "%v", p)
 			return ctx.Err()
 		})
 	}
 	return readers.Wait()
+}
+
+// compareWhatIsLeft begins again where the source's start has overtaken the comparison, as when Kafka Streams purges.
+func (m *mirror) compareWhatIsLeft(ctx context.Context, p *pair) error {
+	for {
+		err := m.compare(ctx, p)
+		if err == nil && p.compacted && !m.acceptLoss {
+			err = m.checkSizeOfKeys(ctx, p)
+		}
+		if !errors.Is(err, errTrimmed) {
+			return err
+		}
+
+		starts, listErr := m.source.ListStartOffsets(ctx, p.from.topic)
+		start := starts[p.from.topic][p.from.partition]
+		if start.Offset <= p.from.start {
+			return errors.Join(err, listErr, start.Err)
+		}
+		p.from.start = start.Offset
+	}
 }
 
 // pending lists some of what a round would copy.
@@ -179,8 +195,6 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	for _, t := range s.mirrors {
 		if more := len(t.from.Partitions) - len(t.to.Partitions); more > 0 {
 			lacks("%s of %s", count(more, "partition"), t.name)
-		} else if more < 0 {
-			s.add(stuck("it has more partitions in the target, so keys would go to other ones: "+startAnew), "topic %s", t.name)
 		}
 		changes, _ := t.settingsToCopy()
 		for _, c := range changes {
@@ -200,6 +214,9 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	for _, p := range s.pairs {
 		if p.to.end < p.from.end {
 			lacks("offsets %d to %d of %v", p.to.end, p.from.end-1, p)
+		}
+		if p.to.start < min(p.from.start, p.to.end) {
+			lacks("the deletion of the offsets below %d of %v", p.from.start, p)
 		}
 	}
 	for _, g := range groups {

@@ -1,0 +1,99 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/metadata"
+)
+
+// The source may have records and commits that a round does not find, although it is whole.
+
+// checkCoordinators notes if the source hides groups. Each broker lists those that it coordinates, and nobody the rest.
+func (s *survey) checkCoordinators(topics kadm.TopicDetails) {
+	for _, p := range topics[metadata.OffsetsTopic].Partitions.Sorted() {
+		if p.Leader < 0 {
+			s.add(errors.New("it has no leader, so its groups are not listed"), "%s/%d in the source", p.Topic, p.Partition)
+		}
+	}
+}
+
+// checkLogEnds notes records above the source's high watermarks. With acks=1 they have been acknowledged.
+func (m cuttingOver) checkLogEnds(ctx context.Context, s *survey) {
+	var request kadm.OffsetForLeaderEpochRequest
+	for _, t := range s.mirrors {
+		for _, p := range t.from.Partitions {
+			request.Add(t.name, p.Partition, p.LeaderEpoch)
+		}
+	}
+	ends, failure := m.source.OffsetForLeaderEpoch(ctx, request)
+
+	for _, p := range s.pairs {
+		end, listed := ends[p.from.topic][p.from.partition]
+		switch {
+		case !listed || lasts(end.Err): // Not every source serves this request to clients.
+			m.say.once("warning: the source does not tell whether it has records that are not replicated yet: %v", cmp.Or(end.Err, failure, errUnanswered))
+		case s.add(end.Err, "the end of %v in the source", p):
+		case end.EndOffset > p.to.end:
+			s.add(fmt.Errorf("the offsets %d to %d cannot be read until its replicas have them: see to its in-sync replicas", p.to.end, end.EndOffset-1), "%v in the source", p)
+		}
+	}
+}
+
+// checkPendingCommits notes offsets that a transaction has yet to commit. Its records may have been copied already.
+func (c *cluster) checkPendingCommits(ctx context.Context, r *round) {
+	for some := range slices.Chunk(r.groups, namesAtOnce) {
+		var names []string
+		for _, g := range some {
+			names = append(names, g.name)
+		}
+		stable := c.FetchManyOffsets(kadm.RequireStable(ctx), names...)
+
+		for _, g := range some {
+			for _, p := range g.positions {
+				found, _ := stable[g.name].Fetched.Lookup(p.pair.from.topic, p.pair.from.partition)
+				err := cmp.Or(stable[g.name].Err, found.Err)
+				if err == nil && found.At != p.from.At {
+					err = errors.New("it has just changed")
+				}
+				r.add(err, "the offset of group %q in %v in the source", g.name, p.pair)
+			}
+		}
+	}
+}
+
+// checkMoved notes what the source has got for topics that are open here, as after a cut-over that was stopped midway.
+func (m *mirror) checkMoved(ctx context.Context, s *survey) {
+	const text = "it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, " + startAnew +
+		". Else publish those records here, and then delete them in the source or leave the topic out (--exclude)"
+
+	for some := range slices.Chunk(s.moved, namesAtOnce) {
+		var request kadm.OffsetForLeaderEpochRequest
+		for _, t := range some {
+			for _, p := range t.to.Partitions {
+				request.Add(t.name, p.Partition, t.toConfig.lastCopiedEpoch())
+			}
+		}
+
+		copied, copiedErr := m.target.OffsetForLeaderEpoch(ctx, request)
+		starts, startsErr := m.source.ListStartOffsets(ctx, names(some)...)
+		ends, endsErr := m.source.ListEndOffsets(ctx, names(some)...)
+		if s.add(cmp.Or(copiedErr, startsErr, endsErr, starts.Error(), ends.Error()), "the topics that were cut over before") {
+			return
+		}
+
+		ends.Each(func(end kadm.ListedOffset) {
+			here := copied[end.Topic][end.Partition]
+			err := here.Err
+			if first := max(here.EndOffset, starts[end.Topic][end.Partition].Offset); err == nil && first < end.Offset {
+				err = stuck(fmt.Sprintf(text, first, end.Offset-1))
+			}
+			s.add(err, "%s/%d", end.Topic, end.Partition)
+		})
+	}
+}

@@ -1,0 +1,77 @@
+package mirror
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata"
+)
+
+func expectTrouble(t *testing.T, s *survey, says string) {
+	t.Helper()
+	if found := s.first(); len(found) != 1 || lasts(found[0]) || !strings.Contains(found[0].Error(), says) {
+		t.Errorf("expected to wait because %q, found %v", says, found)
+	}
+}
+
+func TestGroupsWithoutACoordinatorAreMissed(t *testing.T) {
+	s := &survey{}
+	s.checkCoordinators(kadm.TopicDetails{metadata.OffsetsTopic: {Partitions: kadm.PartitionDetails{0: {}, 1: {Partition: 1, Leader: -1}}}})
+	expectTrouble(t, s, "/1 in the source: it has no leader")
+}
+
+func TestRecordsAboveTheHighWatermarkAreMissed(t *testing.T) {
+	source := faked(t, "source", kmsg.OffsetForLeaderEpoch, func(kmsg.Request) kmsg.Response {
+		ends := []kmsg.OffsetForLeaderEpochResponseTopicPartition{{EndOffset: 8}}
+		return &kmsg.OffsetForLeaderEpochResponse{Topics: []kmsg.OffsetForLeaderEpochResponseTopic{{Topic: "t", Partitions: ends}}}
+	})
+	s := &survey{
+		mirrors: []*topic{{name: "t", from: kadm.TopicDetail{Partitions: kadm.PartitionDetails{0: {}}}}},
+		pairs:   []*pair{{from: log{topic: "t", end: 5}, to: log{end: 5}}},
+	}
+
+	cuttingOver{&mirror{source: source}}.checkLogEnds(t.Context(), s)
+	expectTrouble(t, s, "offsets 5 to 7")
+}
+
+func TestOffsetsOfAnOpenTransactionAreMissed(t *testing.T) {
+	var id kadm.TopicID
+	source := faked(t, "source", kmsg.OffsetFetch, func(req kmsg.Request) kmsg.Response {
+		offsets := []kmsg.OffsetFetchResponseGroupTopicPartition{{Offset: 5}}
+		if req.(*kmsg.OffsetFetchRequest).RequireStable {
+			offsets[0].ErrorCode = kerr.UnstableOffsetCommit.Code
+		}
+		topics := []kmsg.OffsetFetchResponseGroupTopic{{Topic: "t", TopicID: id, Partitions: offsets}}
+		return &kmsg.OffsetFetchResponse{Groups: []kmsg.OffsetFetchResponseGroup{{Group: "g", Topics: topics}}}
+	})
+	topics, err := source.ListTopics(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	id = topics["t"].ID
+
+	at := position{pair: &pair{from: log{topic: "t"}}, from: kadm.Offset{At: 5}}
+	r := &round{groups: []group{{name: "g", positions: []position{at}}}}
+	source.checkPendingCommits(t.Context(), r)
+	expectTrouble(t, &r.survey, "UNSTABLE_OFFSET_COMMIT")
+}
+
+func TestSettingsAreCopiedInTheTargetsTerms(t *testing.T) {
+	from := config{"retention.bytes": {Value: new("-2")}, "message.timestamp.difference.max.ms": {Value: new("77")}}
+	from.translate()
+
+	changes, _ := (&topic{fromConfig: from}).settingsToCopy()
+	var found string
+	for _, c := range changes {
+		found += fmt.Sprintf("%s=%s ", c.Name, *c.Value)
+	}
+
+	if expected := "message.timestamp.after.max.ms=77 message.timestamp.before.max.ms=77 retention.bytes=-1 "; found != expected {
+		t.Errorf("expected %q, found %q", expected, found)
+	}
+}
