@@ -352,8 +352,13 @@ func (c *Cutter) reconsider(ctx context.Context) error {
 		return nil
 	}
 	_, err := c.o.Store.Head(ctx, format.CutKey(c.o.View.Cluster().Info.ID, c.known[len(c.known)-1].Number))
-	if errors.Is(err, object.ErrNotFound) {
-		c.term, err = term{stepped: c.stepped, told: c.told}, nil
+	if !errors.Is(err, object.ErrNotFound) {
+		return err
+	}
+
+	// In a store that looks empty, nobody has undone anything.
+	if _, err = c.o.Store.Head(ctx, format.MarkerKey); err == nil {
+		c.term = term{stepped: c.stepped, told: c.told}
 	}
 	return err
 }

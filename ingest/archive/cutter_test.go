@@ -223,6 +223,12 @@ func TestTakenOver(t *testing.T) {
 		_, err = w.objects.Delete(w.ctx, []string{format.CutKey("c", claim.Number)})
 		w.check(err)
 		w.after(2 * time.Minute)
+		if guarded.Err() == nil {
+			t.Error("a store without a marker has undone the takeover")
+		}
+
+		w.put(format.MarkerKey)
+		w.after(2 * time.Minute)
 		if k := w.views[0].Cuts(); k.TakenBy != "" || w.newest().Owner != "we" || guarded.Err() != nil {
 			t.Errorf("after the other one has gone: %+v", k)
 		}

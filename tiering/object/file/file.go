@@ -313,6 +313,9 @@ func (s *Store) Delete(ctx context.Context, keys []string) (map[string]error, er
 		case err == nil:
 			folders[filepath.Dir(name)] = append(folders[filepath.Dir(name)], key)
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
+			if err := s.checkMounted("delete", key); err != nil {
+				failed[key] = err
+			}
 		default:
 			failed[key] = object.NewError("delete", key, kind(err, object.ErrNotFound), err)
 		}

@@ -35,6 +35,9 @@ func TestAnUnmountedDirectoryIsNoEmptyStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(object.ErrUnavailable, object.ErrUnavailable)
+	if failed, _ := writer.Delete(t.Context(), []string{"key"}); !errors.Is(failed["key"], object.ErrUnavailable) {
+		t.Errorf("delete: expected an outage, found %v", failed)
+	}
 
 	if err := errors.Join(os.Remove(dir), os.Rename(dir+".away", dir)); err != nil {
 		t.Fatal(err)
