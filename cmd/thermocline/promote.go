@@ -168,12 +168,16 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	}
 
 	report := reportOf(plan, partitions, began)
-	report.Lossless = true
+	report.Lossless = len(plan.Gaps) == 0
 	if err := p.print(cmd, report); err != nil {
 		return err
 	}
 
-	promotion.Say("The copy is promoted, and nothing was lost. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.")
+	outcome := "and nothing was lost"
+	if !report.Lossless {
+		outcome = "with gaps"
+	}
+	promotion.Say("The copy is promoted, %s. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.", outcome)
 	return report.incomplete("is promoted", "put them back under the same keys")
 }
 

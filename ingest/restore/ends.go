@@ -294,28 +294,32 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		return nil, false, fmt.Errorf("the source %s: %w", o.From, err)
 	}
 
-	if h.Stage != storecopy.Discarded {
-		o.Say("checking that the source has all that the destination is to give up")
-		remainder, err := findRemainder(ctx, promoted, ends, o.From, o.To)
-		if err != nil {
-			return nil, false, err
-		}
-		if len(remainder.Objects) > 0 {
-			return nil, false, fmt.Errorf("%w: %s, of which the destination has the only intact copy, so nothing was deleted. "+
-				"`thermocline promote --store SOURCE --old-store DESTINATION` copies such objects over", ErrCopyLoss, remainder.Objects[0])
-		}
-		if len(remainder.Damage) > 0 && !o.AcceptLoss {
-			return nil, false, fmt.Errorf("%w: %s. The destination may have the same in another form, so nothing was deleted. "+
-				"Export it from there, and then add --accept-loss; or copy to an empty place", ErrCopyLoss, remainder.Damage[0])
-		}
+	// An earlier run may have deleted too much for a plan of the destination. The source can have lost objects since.
+	find, begun := findRemainder, h.Stage == storecopy.Discarded
+	if begun {
+		find = findLostObjects
+	}
 
-		if !discard {
-			if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
-				return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
-			}
-			if len(left) > 0 || !complete || !remainder.Empty() {
-				return left, complete, ErrLeftBehind
-			}
+	o.Say("checking that the source has all that the destination is to give up")
+	remainder, err := find(ctx, promoted, ends, o.From, o.To)
+	if err != nil {
+		return nil, false, err
+	}
+	if len(remainder.Objects) > 0 {
+		return nil, false, fmt.Errorf("%w: %s, of which the destination has the only intact copy, so nothing was deleted. "+
+			"`thermocline promote --store SOURCE --old-store DESTINATION` copies such objects over; or put them back under the same keys", ErrCopyLoss, remainder.Objects[0])
+	}
+	if len(remainder.Damage) > 0 && !o.AcceptLoss {
+		return nil, false, fmt.Errorf("%w: %s. The destination may have the same in another form, so nothing was deleted. "+
+			"Export it from there, and then add --accept-loss; or copy to an empty place", ErrCopyLoss, remainder.Damage[0])
+	}
+
+	if !discard && !begun {
+		if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
+			return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
+		}
+		if len(left) > 0 || !complete || !remainder.Empty() {
+			return left, complete, ErrLeftBehind
 		}
 	}
 

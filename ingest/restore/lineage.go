@@ -73,6 +73,9 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 	}
 
 	h, err := storecopy.ReadHandoverOfAny(ctx, copied, cluster, all[0], all[1:])
+	if err == nil && h == nil { // An empty place says nothing.
+		_, _, err = marker.Cluster(ctx, copied)
+	}
 	if err != nil || !h.Final() {
 		return err
 	}

@@ -271,6 +271,10 @@ func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage storecopy.Stage) error {
 	if h == nil || h.Stage != stage {
 		h = h.Next(stage, p.Copy.String())
+		h.Skipped = p.Skip
+		if p.Skip == SkipAuto && p.whole != nil {
+			h.Skipped = OffsetsToSkip(p.whole.CheckpointAt)
+		}
 	}
 
 	won, err := h.Decide(ctx, p.Copy, p.cluster, p.owner)

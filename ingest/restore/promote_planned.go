@@ -45,6 +45,9 @@ func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, [
 	}
 
 	plan, err := p.takeAll(ctx, h, within)
+	if err == nil && !h.Final() {
+		err = checkStillClosed(ctx, p, h.Token)
+	}
 	if err != nil {
 		return nil, nil, p.giveUp(ctx, h, err)
 	}
@@ -100,7 +103,41 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if p.Age() > staleCopy {
 		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", p.Age().Round(time.Minute))
 	}
-	return checkNotReplaced(ctx, p.Old, newest) // by a third site
+	if err := repairCopy(ctx, p); err != nil {
+		return err
+	}
+	if err := checkNotReplaced(ctx, p.Old, newest); err != nil { // by a third site
+		return err
+	}
+
+	other, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
+	if other.Closes() && (h == nil || other.Token != h.Token) {
+		return fmt.Errorf("a planned promotion of the copy %s has begun: let it end, or run `thermocline promote --cancel` with --old-store", other.Store)
+	}
+	return err
+}
+
+// repairCopy brings back what the copy has lost, since the last rounds trust what earlier ones have copied.
+func repairCopy(ctx context.Context, p *Promotion) error {
+	if plan, err := Look(ctx, Options{Store: p.Copy}); err == nil {
+		problems, err := p.Problems(ctx, plan)
+		if err != nil || len(problems) == 0 {
+			return err
+		}
+	}
+
+	p.Say("the copy is not whole: reading it back and repairing it, while the old site still takes writes")
+	_, err := storecopy.New(storecopy.Options{From: p.Old, To: p.Copy, Promoting: true, Say: p.Say}).Verify(ctx)
+	return err
+}
+
+// checkStillClosed fails if the promotion of another copy has come between. Each is decided in its own copy.
+func checkStillClosed(ctx context.Context, p *Promotion, token uint64) error {
+	h, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
+	if err == nil && h.ClosesFor() != token {
+		return errors.New("the promotion was cancelled meanwhile, or that of another copy has begun")
+	}
+	return err
 }
 
 // giveUp opens the old site again.

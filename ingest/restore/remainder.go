@@ -51,8 +51,8 @@ func FindRemainder(ctx context.Context, promoted, replaced object.Store) (*Remai
 	return findRemainder(ctx, plan, ends, promoted, replaced)
 }
 
-// findRemainder takes the plan of the promoted store.
-func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replaced object.Store) (*Remainder, error) {
+// findLostObjects returns only the Objects and the Damage. It takes the plan of the promoted store.
+func findLostObjects(ctx context.Context, plan *Plan, ends *Ends, promoted, replaced object.Store) (*Remainder, error) {
 	found, err := storecopy.Mend(ctx, storecopy.MendOptions{Store: promoted, Former: replaced, Schemas: ends.Schemas, DryRun: true})
 	if err != nil {
 		return nil, err
@@ -65,6 +65,15 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 		} else if err != nil && !errors.Is(err, object.ErrCorrupt) {
 			return nil, fmt.Errorf("%s: %w", replaced, err)
 		}
+	}
+	return r, nil
+}
+
+// findRemainder adds the rest.
+func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replaced object.Store) (*Remainder, error) {
+	r, err := findLostObjects(ctx, plan, ends, promoted, replaced)
+	if err != nil {
+		return nil, err
 	}
 
 	if r.Schemas, err = schemalog.OnlyIn(ctx, replaced, promoted, plan.Cluster); err != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
@@ -49,8 +50,13 @@ func OffsetsToSkip(since time.Time) int64 {
 func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, error) {
 	if count == SkipAuto {
 		count = OffsetsToSkip(p.CompleteUntil)
-		if p.Replaced != nil { // the other site has skipped up to as many, and gone on
-			count *= 2
+
+		if p.Replaced != nil {
+			elsewhere, err := offsetsElsewhere(ctx, o.Store, p.newest)
+			if err != nil {
+				return 0, err
+			}
+			count += max(count, elsewhere)
 		}
 	}
 
@@ -74,6 +80,15 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 		}
 	}
 	return count, nil
+}
+
+// offsetsElsewhere is how many the site that has replaced a cluster may have skipped, and given out since.
+func offsetsElsewhere(ctx context.Context, store object.Store, newest *format.Cut) (int64, error) {
+	h, err := storecopy.ReadHandover(ctx, store, newest.Cluster, newest.Owner)
+	if h == nil {
+		return 0, err
+	}
+	return h.Skipped + OffsetsToSkip(h.At), nil
 }
 
 // KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead

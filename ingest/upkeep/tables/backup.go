@@ -36,7 +36,15 @@ func (b Bucket) Outliving(topics []*metadata.Topic) (prefixes []string) {
 
 // Backup returns a table as it is now. It returns nil if that has no snapshot, or no higher version than after.
 func (b Bucket) Backup(ctx context.Context, prefix string, after int64) (*Backup, error) {
+	return BackupFrom(ctx, b, prefix, 0, after)
+}
+
+// BackupFrom is Backup for a table that has had the version least. One that has lost its metadata begins again at 1.
+func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64) (*Backup, error) {
 	number, file, err := b.newest(ctx, prefix)
+	if err == nil && number < least {
+		return nil, damaged(prefix+metadataName(least), object.ErrNotFound)
+	}
 	if err != nil || number <= after {
 		return nil, err
 	}

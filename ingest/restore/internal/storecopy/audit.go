@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"sync"
 
 	"thermocline/tiering/format"
@@ -42,6 +43,9 @@ type audit struct {
 	mu      sync.Mutex
 	objects int64
 	found   Found
+	// sound has the hashed keys of objects that need not be read again for a newer point.
+	sound map[uint64]bool
+	seed  maphash.Seed
 
 	reported sync.Map
 }
@@ -51,6 +55,8 @@ func newAudit(o Options, cluster string) *audit {
 	a := &audit{
 		inventory: inventory{store: o.To, other: o.From, cluster: cluster, parallel: cmp.Or(o.Parallel, DefaultParallel)},
 		say:       o.Say,
+		sound:     map[uint64]bool{},
+		seed:      maphash.MakeSeed(),
 		own:       newTransfer(Options{From: o.To, BytesPerSecond: o.BytesPerSecond}),
 		transfer:  newTransfer(o),
 		shared:    func(string) bool { return o.From != nil },
@@ -69,12 +75,36 @@ func (a *audit) takeRecorded(ctx context.Context, point *Point) error {
 	a.recorded, a.restartsLeft = point, restartsMax
 	a.ownerKnown = true
 
-	for {
+	return a.takeNewest(ctx, point, func() (*Point, error) {
+		state, err := ReadState(ctx, a.store, a.cluster)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", a.store, err)
+		}
+
+		if newest := state.Newest(); newest != nil && newest.Owner == point.Owner {
+			a.recorded = newest
+		}
+		return a.recorded, nil
+	})
+}
+
+// takeNewest audits a point. If its checkpoints expire meanwhile, it goes on with the newest.
+func (a *audit) takeNewest(ctx context.Context, point *Point, newest func() (*Point, error)) error {
+	for range 2 * restartsMax {
 		a.objects = 0
-		if err := a.take(ctx, a.recorded); !errors.Is(err, errNewerPoint) {
+		a.excused.Store(false)
+
+		err := a.take(ctx, point)
+		again := errors.Is(err, errNewerPoint) || err == nil && a.excused.Load()
+		if !again {
+			return err
+		}
+
+		if point, err = newest(); err != nil {
 			return err
 		}
 	}
+	return fmt.Errorf("the checkpoints in %s expire faster than their objects are checked: raise the copier's --keep, or the cluster's restore.window.ms", a.store)
 }
 
 // checkRecorded is for a checkpoint that cannot be read. A copier records a newer point before it deletes one.
@@ -92,18 +122,36 @@ func (a *audit) checkRecorded(ctx context.Context) error {
 		return nil
 	}
 
-	a.recorded = newest
 	a.restartsLeft--
 	return errNewerPoint
 }
 
-func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err error) {
+// read verifies an object. One that a row names with its size is read only once: the inventory takes nothing from its check.
+func (a *audit) read(ctx context.Context, it item) error {
+	hash := maphash.String(a.seed, it.key)
+
 	a.mu.Lock()
 	a.objects++
+	known := a.sound[hash]
 	a.mu.Unlock()
 
+	if it.size == unknownSize {
+		return a.own.checkOnly(ctx, it)
+	}
+	if known {
+		return nil
+	}
+	err := a.own.checkOnly(ctx, it)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.sound[hash] = err == nil
+	return err
+}
+
+func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err error) {
 	var damage *lossError
-	if err := a.own.checkOnly(ctx, it); !errors.As(err, &damage) {
+	if err := a.read(ctx, it); !errors.As(err, &damage) {
 		return err == nil, err
 	}
 	if a.hasExpired(ctx, it.neededBy) {

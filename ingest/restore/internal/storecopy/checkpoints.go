@@ -129,7 +129,7 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 	case r.last == nil:
 		return h.At, nil
 	}
-	return began, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
+	return h.At, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
 		r.o.From, h.At.UTC().Format(time.RFC3339), h.Store, ErrRefused)
 }
 

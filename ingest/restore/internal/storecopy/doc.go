@@ -67,6 +67,8 @@
 //
 //	{"v":1,"stage":"closing","token":1798446016000,"at":"…","store":"minio://…"}
 //
+// Once it is decided, "skipped" says about how many offsets the promoted site may skip.
+//
 //	closing ──> replaced ──> discarded
 //	   └──────> cancelled
 //

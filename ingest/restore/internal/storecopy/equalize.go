@@ -1,9 +1,11 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -106,6 +108,9 @@ func (m *Mover) moveObject(ctx context.Context, key string) error {
 	if err != nil {
 		return m.copier.transfer.sourceError(key, err)
 	}
+	if len(body) == replacedBytesMax { // such as the ends of very many partitions
+		return m.copier.transfer.copy(ctx, item{key: key, size: unknownSize})
+	}
 	if err := m.copier.transfer.writeSmall(ctx, key, body); err != nil {
 		return fmt.Errorf("the new store %s: %w", m.o.To, err)
 	}
@@ -118,12 +123,44 @@ func (m *Mover) removeSurplus(ctx context.Context, keys []string) error {
 	if len(keys) == 0 {
 		return nil
 	}
-	if err := m.checkClaim(ctx); err != nil {
+	emptied := m.checkNotEmptied(ctx, keys)
+	if err := cmp.Or(m.checkClaim(ctx), emptied); err != nil {
 		return err
 	}
 
 	if err := remove(ctx, m.o.To, keys); err != nil {
 		return fmt.Errorf("the new store %s: %w", m.o.To, err)
+	}
+	return nil
+}
+
+// checkNotEmptied fails unless it is the cluster that has deleted what the old store no longer lists.
+func (m *Mover) checkNotEmptied(ctx context.Context, unlisted []string) error {
+	const emptied = "the old store %s was emptied or does not respond as itself, so nothing more is deleted in the new one: %w"
+
+	if _, err := m.o.From.Head(ctx, format.MarkerKey); err != nil {
+		return fmt.Errorf(emptied, m.o.From, err)
+	}
+
+	copied, err := checkpointNumbers(ctx, m.o.To, m.cluster)
+	if err != nil {
+		return err
+	}
+	old, err := checkpointNumbers(ctx, m.o.From, m.cluster)
+	if err != nil {
+		return err
+	}
+	if len(copied) > 0 && (len(old) == 0 || slices.Max(old) < slices.Max(copied)) {
+		return fmt.Errorf(emptied, m.o.From, fmt.Errorf("it lacks checkpoint %d", slices.Max(copied)))
+	}
+
+	// One object is enough to tell a listing that came back empty.
+	at := slices.IndexFunc(unlisted, func(key string) bool { return format.LayoutOf(key).Handling == format.Unique })
+	if at < 0 {
+		return nil
+	}
+	if _, err := m.o.From.Head(ctx, unlisted[at]); !errors.Is(err, object.ErrNotFound) {
+		return fmt.Errorf(emptied, m.o.From, cmp.Or(err, fmt.Errorf("its listing has left out %s", unlisted[at])))
 	}
 	return nil
 }

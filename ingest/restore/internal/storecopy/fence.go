@@ -116,7 +116,7 @@ func (f *Fence) Run(ctx context.Context) {
 	}
 
 	f.repeat(ctx, func(ctx context.Context) {
-		_, _ = f.Read(ctx) // uploads report a store that is away, and Refusal a handover that cannot be read
+		_, _ = f.read(ctx, !f.storeRead.Load()) // uploads report a store that is away, and Refusal a handover that cannot be read
 		f.report()
 	})
 }
@@ -179,7 +179,11 @@ func (f *Fence) passOn(ctx context.Context, h *Handover) {
 }
 
 // Read asks the cluster's store now. Only that store may close and open shards: it is the same for all brokers.
-func (f *Fence) Read(ctx context.Context) (*Handover, error) {
+func (f *Fence) Read(ctx context.Context) (*Handover, error) { return f.read(ctx, true) }
+
+// read with proof believes that there is no handover only if the store has its marker. This process may
+// never have seen the handover for which its shards are closed.
+func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 	select {
 	case f.reading <- struct{}{}:
 		defer func() { <-f.reading }()
@@ -188,6 +192,9 @@ func (f *Fence) Read(ctx context.Context) (*Handover, error) {
 	}
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
+	if h == nil && err == nil && proof {
+		err = checkRemoved(ctx, f.o.Store)
+	}
 	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
 		return nil, err
 	}
@@ -200,7 +207,7 @@ func (f *Fence) Read(ctx context.Context) (*Handover, error) {
 // promotion: the bucket is empty, its disk is not mounted, or something else responds in its place.
 func checkRemoved(ctx context.Context, store object.Store) error {
 	if _, err := store.Head(ctx, format.MarkerKey); err != nil {
-		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the handover has vanished, and the store is not known to be the cluster's: %s", err.Error()))
+		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the store has no handover, and is not known to be the cluster's: %s", err.Error()))
 	}
 	return nil
 }

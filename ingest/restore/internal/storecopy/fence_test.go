@@ -38,6 +38,7 @@ func twoLooks() {
 func TestAllBrokersLearnWhatOneFindsInTheCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, copied := memory.New(memory.Options{}), memory.New(memory.Options{})
+		must(t, WriteJSON(t.Context(), own, format.MarkerKey, "a marker"))
 		withCopy, without := runFence(t, own, copied), runFence(t, own, nil)
 
 		var h *Handover
@@ -69,6 +70,7 @@ func TestAFenceOutlastsStoresThatFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own, copied := faulty.New(memory.New(memory.Options{}), 1), faulty.New(memory.New(memory.Options{}), 1)
 		must(t, WriteHandover(t.Context(), copied, cluster, "old", (*Handover)(nil).Next(Replaced, "b")))
+		must(t, WriteJSON(t.Context(), own, format.MarkerKey, "a marker"))
 		away := func(faulty.Op) error { return object.ErrUnavailable }
 
 		own.SetHook(away)
@@ -121,6 +123,9 @@ func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 		must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
 		if twoLooks(); f.Refusal() == nil {
 			t.Error("a store without a marker has opened the site again")
+		}
+		if _, err := runFence(t, own, nil).Read(ctx); !errors.Is(err, object.ErrUnavailable) {
+			t.Errorf("after a restart: expected an outage, found %v", err)
 		}
 
 		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))

@@ -91,16 +91,20 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 }
 
 // checkNotMoved asks why a source has written no checkpoint for long. If `store move` has taken the cluster
-// elsewhere, nothing new will ever come.
+// elsewhere, or a second site has replaced it, nothing new will ever come.
 func (c *Copier) checkNotMoved(ctx context.Context) error {
 	if time.Since(c.state.Newest().CheckpointAt) < 2*archive.Alive {
 		return nil
 	}
 
 	if _, err := marker.Read(ctx, c.o.From); errors.Is(err, marker.ErrMoved) {
-		return fmt.Errorf("the source %w. Give the new URL as --from: %w", err, ErrRefused)
+		return sourceMoved(err)
 	}
-	return nil
+	return checkSourceLives(ctx, c, c.state.Newest())
+}
+
+func sourceMoved(err error) error {
+	return fmt.Errorf("the source %w. Give the new URL as --from: %w", err, ErrRefused)
 }
 
 // activity tells a busy cluster from an idle one by the brokers' progress objects, which costs one

@@ -42,6 +42,8 @@ type Handover struct {
 	At time.Time `json:"at"`
 	// Store is the URL of the promoted copy, without secrets.
 	Store string `json:"store"`
+	// Skipped is about how many offsets the promoted site may have skipped. Release 0.3.0 leaves it out.
+	Skipped int64 `json:"skipped,omitempty"`
 }
 
 // Closes tells whether the cluster must refuse writes. h may be nil.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -50,6 +51,8 @@ type inventory struct {
 	// 8 bytes each: the random parts of their names.
 	tiered map[format.Name]uint64
 	seen   map[uint64]bool
+	// excused tells that damage was passed over, because its checkpoint had expired. A newer one may need the object too.
+	excused atomic.Bool
 }
 
 // take checks all that a restore to a point needs.
@@ -188,7 +191,11 @@ func (v *inventory) shard(ctx context.Context, snapshot format.Name, neededBy ui
 
 // hasExpired tells that a checkpoint was deleted since it was read. What only that one needed may then be gone too.
 func (v *inventory) hasExpired(ctx context.Context, checkpoint uint64) bool {
-	return checkpoint != 0 && v.isMissing(ctx, format.CutKey(v.cluster, checkpoint))
+	expired := checkpoint != 0 && v.isMissing(ctx, format.CutKey(v.cluster, checkpoint))
+	if expired {
+		v.excused.Store(true)
+	}
+	return expired
 }
 
 func (v *inventory) isMissing(ctx context.Context, key string) bool {
@@ -254,8 +261,7 @@ func (v *inventory) schemas(ctx context.Context, last uint64) error {
 			continue
 		}
 
-		check := checkBytes(func(body []byte) error { return schemalog.CheckEntry(body, number) })
-		v.start(ctx, item{key: schemalog.EntryKey(v.cluster, number), size: unknownSize, check: check})
+		v.start(ctx, schemaItem(v.cluster, number))
 	}
 	return ctx.Err()
 }

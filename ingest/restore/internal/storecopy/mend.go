@@ -87,7 +87,7 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 		return cmp.Or(err, damage)
 	}
 
-	err = a.take(ctx, point)
+	err = a.takeNewest(ctx, point, func() (*Point, error) { return expectedPoint(ctx, o, cluster) })
 	slices.Sort(a.found.Repaired)
 	slices.Sort(a.found.Lost)
 	return a.found, err

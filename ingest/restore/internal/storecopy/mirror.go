@@ -40,7 +40,9 @@ func (r *round) copySchemas(ctx context.Context) error {
 	prefix := schemalog.EntriesPrefix(r.cluster)
 	if r.schemasAfter == "" {
 		err := r.o.To.List(ctx, prefix, "", func(i object.Info) bool {
-			r.schemasAfter = i.Key
+			if schemalog.EntryNumber(r.cluster, i.Key) != 0 {
+				r.schemasAfter = i.Key
+			}
 			return true
 		})
 		if err != nil {
@@ -50,7 +52,9 @@ func (r *round) copySchemas(ctx context.Context) error {
 
 	var fresh []object.Info
 	err := r.o.From.List(ctx, prefix, r.schemasAfter, func(i object.Info) bool {
-		fresh = append(fresh, i)
+		if schemalog.EntryNumber(r.cluster, i.Key) != 0 {
+			fresh = append(fresh, i)
+		}
 		return true
 	})
 	if err != nil {
@@ -67,10 +71,9 @@ func (r *round) copySchemas(ctx context.Context) error {
 	}
 
 	for _, entry := range fresh {
-		if err := r.transfer.copy(ctx, item{key: entry.Key, size: unknownSize, createOnly: true}); err != nil {
+		if err := copySchema(ctx, r.Copier, schemalog.EntryNumber(r.cluster, entry.Key)); err != nil {
 			return err
 		}
-		r.schemasAfter = entry.Key
 	}
 
 	// An empty log is not listed again.
@@ -83,6 +86,29 @@ func (r *round) copySchemas(ctx context.Context) error {
 	return err
 }
 
+// copySchema copies the next entry that the source lists.
+func copySchema(ctx context.Context, c *Copier, number uint64) error {
+	if next := schemalog.EntryNumber(c.cluster, c.schemasAfter) + 1; next < number {
+		if err := c.accept(&lossError{schemalog.EntryKey(c.cluster, next), object.ErrNotFound}); err != nil {
+			return err
+		}
+	}
+
+	it := schemaItem(c.cluster, number)
+	it.createOnly = true
+
+	err := c.transfer.copy(ctx, it)
+	if err == nil {
+		c.schemasAfter = it.key
+	}
+	return c.accept(err)
+}
+
+func schemaItem(cluster string, number uint64) item {
+	check := checkBytes(func(body []byte) error { return schemalog.CheckEntry(body, number) })
+	return item{key: schemalog.EntryKey(cluster, number), size: unknownSize, check: check}
+}
+
 // checkSchemasAgree compares the copy's last entry with the source's. A restored source may have lost entries, and used their numbers again.
 func (r *round) checkSchemasAgree(ctx context.Context, prefix string) error {
 	if r.schemasAfter <= prefix {
@@ -90,7 +116,7 @@ func (r *round) checkSchemasAgree(ctx context.Context, prefix string) error {
 	}
 
 	copied, err := readSmall(ctx, r.o.To, r.schemasAfter)
-	if err != nil {
+	if err != nil && !lost(err) {
 		return fmt.Errorf("the destination %s: %w", r.o.To, err)
 	}
 	original, err := readSmall(ctx, r.o.From, r.schemasAfter)
@@ -98,11 +124,14 @@ func (r *round) checkSchemasAgree(ctx context.Context, prefix string) error {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 
-	if !bytes.Equal(copied, original) {
-		return fmt.Errorf("the source %s has lost or changed %s, so its schemas differ from the copy's. Keep this copy, and begin another in an empty place: %w",
-			r.o.From, r.schemasAfter, ErrRefused)
+	if bytes.Equal(copied, original) {
+		return nil
 	}
-	return nil
+	if len(copied) < replacedBytesMax && schemalog.CheckEntry(copied, schemalog.EntryNumber(r.cluster, r.schemasAfter)) != nil {
+		return fmt.Errorf("the destination %s: %s is missing or damaged, which `thermocline store copy --verify` copies again", r.o.To, r.schemasAfter)
+	}
+	return fmt.Errorf("the source %s has lost or changed %s, so its schemas differ from the copy's. Keep this copy, and begin another in an empty place: %w",
+		r.o.From, r.schemasAfter, ErrRefused)
 }
 
 // readSmall reads an object, or the first replacedBytesMax of it, with one request.

@@ -48,6 +48,9 @@ func (c *Copier) open(ctx context.Context) error {
 	}
 
 	mark, err := marker.Read(ctx, c.o.From)
+	if errors.Is(err, marker.ErrMoved) {
+		return sourceMoved(err)
+	}
 	if errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("the source %s has no %s: expected the store.url of a cluster; the destination stays as it is", c.o.From, format.MarkerKey)
 	}
@@ -77,6 +80,10 @@ func (c *Copier) open(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("the destination %s: %w", c.o.To, err)
 		}
+	}
+
+	if there == "" {
+		c.o.Say("%s is empty, so a new copy begins. If it should have one, see that its disk is mounted", c.o.To)
 	}
 
 	c.state = state

@@ -40,7 +40,7 @@ func readTables(ctx context.Context, r *round) error {
 			copied = earlier.Version()
 		}
 
-		backup, err := source.Backup(ctx, prefix, copied)
+		backup, err := tables.BackupFrom(ctx, source, prefix, recordedVersion(r, prefix), copied)
 		if err := r.accept(r.tableError(prefix, err)); err != nil {
 			return err
 		}
@@ -49,6 +49,14 @@ func readTables(ctx context.Context, r *round) error {
 		}
 	}
 	return nil
+}
+
+// recordedVersion is the one that the copy has of a table, from the same life of the cluster, or 0.
+func recordedVersion(r *round, prefix string) int64 {
+	if r.last == nil || r.last.Owner != r.newest().Owner {
+		return 0
+	}
+	return r.last.Tables[prefix]
 }
 
 func (c *Copier) tableError(prefix string, err error) error {
@@ -86,6 +94,8 @@ func copyTables(ctx context.Context, r *round) error {
 	for prefix, backup := range copied {
 		if backup != nil {
 			r.next.Tables[prefix] = backup.Version()
+		} else if version := recordedVersion(r, prefix); version > 0 {
+			r.next.Tables[prefix] = version
 		}
 	}
 	return nil

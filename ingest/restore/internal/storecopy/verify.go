@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables"
@@ -46,8 +47,19 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 		return Verified{}, err
 	}
 
-	err = a.takeRecorded(ctx, point)
+	if err = a.takeRecorded(ctx, point); err == nil {
+		err = checkSourceLives(ctx, c, point)
+	}
 	return Verified{a.recorded.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
+}
+
+// checkSourceLives fails if the source's site was replaced since a point. A copy that was made afterwards is dated by the promotion.
+func checkSourceLives(ctx context.Context, c *Copier, point *Point) error {
+	replacedAt, err := checkNotReplaced(ctx, &round{Copier: c, last: point}, time.Time{})
+	if errors.Is(err, ErrRefused) && replacedAt.Equal(point.AsOf) {
+		return nil
+	}
+	return err
 }
 
 // verifier is one run of Verify.
@@ -165,6 +177,11 @@ func (v *verifier) mendMarker(ctx context.Context) error {
 
 // copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
 func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage error) error {
+	// The table is newer than the point. A copier of 0.3.0 has recorded neither versions nor RecentMilli.
+	if damage == nil && v.audit.recorded.RecentMilli != 0 {
+		return nil
+	}
+
 	backup, err := tables.Bucket{Store: v.o.From, Cluster: v.cluster}.Recorded(ctx, prefix, v.audit.recorded.Tables[prefix])
 	if err != nil || backup == nil {
 		return errors.Join(err, damage)

@@ -1,0 +1,59 @@
+package storecopy
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// blankListing answers a listing of all the cluster's objects with none.
+type blankListing struct{ object.Store }
+
+func (s blankListing) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	if prefix == movedCluster+"/" {
+		return nil
+	}
+	return s.Store.List(ctx, prefix, after, fn)
+}
+
+func TestAMoveDoesNotCopyTheEmptyingOfTheOldStore(t *testing.T) {
+	checkpoint, segment := format.CutKey(movedCluster, 7), format.KindSegment.Folder().In(movedCluster)+"0"
+
+	for name, gone := range map[string][]string{"the marker first": {format.MarkerKey, segment}, "the checkpoints first": {checkpoint}, "only the listing": nil} {
+		inMoveScene(t, func(s *moveScene) {
+			ctx := s.t.Context()
+			s.must(WriteJSON(ctx, s.old, checkpoint, 1))
+			s.must(WriteJSON(ctx, s.old, segment, 1))
+
+			m := NewMover(s.options(nil))
+			s.must(m.begin(ctx))
+			s.must(m.equalize(ctx, false))
+
+			s.must(remove(ctx, s.old, gone))
+			if gone == nil {
+				m.copier.o.From = blankListing{s.old}
+			}
+
+			err := m.equalize(ctx, false)
+			if left := s.next.Keys(); err == nil || !slices.Contains(left, checkpoint) || !slices.Contains(left, segment) {
+				s.t.Errorf("%s: expected a refusal, found %v and %v", name, err, left)
+			}
+		})
+	}
+}
+
+func TestAMoveTakesLargeEndsWhole(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		key := HandoverKey(movedCluster, "old") + ".ends"
+		s.must(WriteJSON(s.t.Context(), s.old, key, strings.Repeat("e", replacedBytesMax)))
+		s.must(s.move(s.options(nil)))
+
+		if info, err := s.next.Head(s.t.Context(), key); err != nil || info.Size <= replacedBytesMax {
+			s.t.Errorf("expected more than %d bytes, found %+v, %v", replacedBytesMax, info, err)
+		}
+	})
+}

@@ -1,0 +1,169 @@
+package lives
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+	"thermocline/tiering/schemalog"
+)
+
+// This file has what happens to a store after a check has begun, or between two steps that trust each other.
+
+func TestVerifyFindsDamageAfterItsCheckpointHasExpired(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBriefly()
+		checkpoint := format.CutKey(clusterID, s.plan(s.to.Store).Cut.Number)
+		s.to.flipByte(keysIn(s.to, "segments/")[0])
+
+		goOn := sync.OnceFunc(s.copyBriefly)
+		slow := intercepted{Store: s.to.Store, head: func(key string) {
+			if format.LayoutOf(key).Folder == format.KindSnapshot.Folder() {
+				goOn()
+			}
+		}}
+
+		found, said := s.verify(s.bucket.Store, slow)
+		if found != (verified{Repaired: 1}) || slices.Contains(s.to.Keys(), checkpoint) {
+			s.failf("expected one repair after %s has expired, found %+v: %v", checkpoint, found, said.lines)
+		}
+	})
+}
+
+func TestTheCopierMissesEachEntryOfTheSchemaLog(t *testing.T) {
+	for _, name := range []string{"removed", "truncated"} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.fill()
+				second := schemalog.EntryKey(clusterID, 2)
+				harms[name](s.bucket, second, nil)
+
+				s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, second)
+				s.must(s.round(restore.CopyOptions{AcceptLoss: true}))
+				if copied := keysIn(s.to, string(format.FolderSchemaEntries)); len(copied) != 2 {
+					s.failf("expected the two intact entries, found %v", copied)
+				}
+			})
+		})
+	}
+}
+
+func TestADamagedSchemaInTheCopyIsNotBlamedOnTheSource(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.must(s.round(restore.CopyOptions{}))
+		harms["truncated"](s.to, schemalog.EntryKey(clusterID, 1), nil)
+
+		s.useRegistry(true)
+		s.expect(s.round(restore.CopyOptions{}), nil, "--verify")
+		s.verify(s.bucket.Store, s.to.Store)
+		s.must(s.round(restore.CopyOptions{}))
+	})
+}
+
+func TestChecksOfABackupNoticeThatItsSourceWasReplaced(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		backup := restore.CopyOptions{To: s.duplicate(s.to).Store}
+
+		ended := make(chan error, 1)
+		go func() { ended <- s.copier(backup).Follow(s.t.Context(), nil) }()
+		s.sleep(time.Minute)
+
+		_, _, _, err := s.open(s.to.Store, s.bucket.Store).AfterLoss(s.ctx)
+		s.must(err)
+		if s.sleep(time.Hour); len(ended) == 0 {
+			s.failf("the copier goes on")
+		}
+		s.expect(<-ended, restore.ErrCopyRefused, "was replaced at")
+
+		_, err = s.copier(backup).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "was replaced at")
+
+		// A copy that saves what only the old site has is as new as it can be.
+		saved := memory.New(memory.Options{})
+		s.must(s.round(restore.CopyOptions{To: saved}))
+		s.verify(s.bucket.Store, saved)
+	})
+}
+
+func TestGoingBackChecksAgainWhenItIsRepeated(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.promoteWithoutALoss()
+
+		_, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: withoutDeletions(s.bucket.Store), Say: (&output{}).say}, true)
+		s.expect(err, object.ErrUnavailable, "")
+
+		entry := schemalog.EntryKey(clusterID, 1)
+		s.to.take(entry)
+		s.expectRefusal(true, restore.ErrCopyLoss, entry)
+	})
+}
+
+func withoutDeletions(store object.Store) object.Store {
+	failing := faulty.New(store, 1)
+	failing.SetHook(func(op faulty.Op) error {
+		if op.Kind == object.OpDelete {
+			return faulty.ErrAway
+		}
+		return nil
+	})
+	return failing
+}
+
+func TestARestoreOfAReplacedSiteSkipsBeyondThePromotedOne(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.sleep(3 * time.Hour)
+		s.grow(1)
+		s.stop()
+
+		_, _, promoted, err := s.open(s.to.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+		s.expect(restore.LearnOfPromotion(s.ctx, s.bucket.Store, memory.New(memory.Options{})), object.ErrNotFound, "")
+		s.must(restore.LearnOfPromotion(s.ctx, s.bucket.Store, s.to.Store))
+
+		restored, err := s.plan(s.bucket.Store).SkipOffsets(s.ctx, restore.Options{Store: s.bucket.Store}, restore.SkipAuto)
+		if s.must(err); restored <= promoted {
+			s.failf("expected a skip of more than %d, found %d", promoted, restored)
+		}
+	})
+}
+
+func TestAPlannedPromotionRepairsTheCopyFirst(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.fill()
+		s.must(s.round(restore.CopyOptions{}))
+		s.to.take(keysIn(s.to, "segments/")[0])
+		s.to.take(schemalog.EntryKey(clusterID, 1))
+
+		_, _, err := s.open(s.to.Store, s.bucket.Store).Planned(s.ctx, time.Second)
+		s.expect(err, nil, "has not closed")
+		if problems := s.drillProblems(s.to.Store); len(problems) > 0 {
+			s.failf("expected a whole copy, found %v", problems)
+		}
+	})
+}
+
+func TestOnlyOneOfTwoCopiesIsPromotedAsPlanned(t *testing.T) {
+	scripted(t, func(l *life) {
+		s := scene{l, &bucket{Store: memory.New(memory.Options{}), life: l}}
+		s.must(s.round(restore.CopyOptions{}))
+		finish := l.stallPlanned()
+
+		_, _, err := s.open(s.to.Store, s.bucket.Store).Planned(s.ctx, time.Second)
+		s.must(finish())
+		if err == nil || !strings.Contains(err.Error(), "has begun") {
+			s.failf("expected a refusal of the second, found %v", err)
+		}
+	})
+}
