@@ -86,6 +86,9 @@ func (b *Backup) Version() int64 { return b.v.Version }
 // Prefix begins the keys of its objects.
 func (b *Backup) Prefix() string { return b.prefix }
 
+// MetadataKey is that of its metadata file.
+func (b *Backup) MetadataKey() string { return b.prefix + metadataName(b.v.Version) }
+
 // ListKey is that of the snapshot's manifest list.
 func (b *Backup) ListKey() string { return b.prefix + b.v.Current().List() }
 
@@ -121,7 +124,7 @@ func (b *Backup) Commit(put func(key string, body []byte, createOnly bool) error
 		return err
 	}
 
-	if err := put(b.prefix+metadataName(b.v.Version), file, true); err != nil {
+	if err := put(b.MetadataKey(), file, true); err != nil {
 		return err
 	}
 	return put(b.prefix+hintName, fmt.Append(nil, b.v.Version), false)

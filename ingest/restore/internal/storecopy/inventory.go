@@ -36,7 +36,7 @@ type inventory struct {
 	twins bool
 	// ownerKnown tells that the checkpoints must have the point's owner, also if that is empty.
 	ownerKnown bool
-	// openEnded asks for all later segments that the other store has, since no point says how far they go.
+	// openEnded asks for all later segments and table versions that the other store has, since no point says how far they go.
 	openEnded bool
 
 	// check is called with each object, from several goroutines.
@@ -296,6 +296,10 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 	}
 
 	for _, prefix := range prefixes {
+		if err := v.othersVersion(ctx, prefix); err != nil {
+			return err
+		}
+
 		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, versions[prefix])
 		switch {
 		case backup != nil:
@@ -311,6 +315,31 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 		}
 	}
 	return nil
+}
+
+// othersVersion checks the metadata file of a table's last version in the other store, unless this one has that or a later one.
+func (v *inventory) othersVersion(ctx context.Context, prefix string) error {
+	if !v.openEnded {
+		return nil
+	}
+
+	last, err := tables.Bucket{Store: v.other, Cluster: v.cluster}.Backup(ctx, prefix, 0)
+	if tables.Damaged(err) {
+		return nil
+	}
+	if last == nil {
+		return err
+	}
+
+	_, err = tables.BackupFrom(ctx, tables.Bucket{Store: v.store, Cluster: v.cluster}, prefix, last.Version(), 0)
+	if tables.Damaged(err) {
+		check := checkBytes(func(body []byte) error {
+			_, err := iceberg.ParseTable(body)
+			return err
+		})
+		_, err = v.check(ctx, item{key: last.MetadataKey(), size: unknownSize, check: check})
+	}
+	return err
 }
 
 func (v *inventory) table(ctx context.Context, backup *tables.Backup) error {
