@@ -91,9 +91,11 @@ func (l *life) createTopic() {
 	}
 }
 
-func (l *life) create(name string) {
+func (l *life) create(name string) { l.createWith(name, pick(l, topicConfigs)) }
+
+func (l *life) createWith(name string, config map[string]string) {
 	l.topics++
-	row := metadata.Topic{Name: name, ID: metadata.TopicID{byte(l.topics), 1}, Config: pick(l, topicConfigs), Created: time.Now()}
+	row := metadata.Topic{Name: name, ID: metadata.TopicID{byte(l.topics), 1}, Config: config, Created: time.Now()}
 	t := &topic{name: name, id: row.ID, compacted: row.Config["cleanup.policy"] == "compact", created: time.Now()}
 	for n := range int32(1 + l.rand.IntN(3)) {
 		row.Shards = append(row.Shards, metadata.ShardID(1+l.rand.IntN(l.shards)))

@@ -72,6 +72,7 @@ type restored struct {
 	cluster  *cluster
 	settings map[string]map[string]string
 	schemas  map[string]string
+	tables   []int64
 }
 
 // restoreFrom returns nil if the restore fails, or names a gap.
@@ -88,6 +89,10 @@ func (s scene) restoreFrom(b *bucket) *restored {
 	for _, key := range keysIn(b, string(format.FolderSchemaEntries)) {
 		got.schemas[key] = string(b.read(key))
 	}
+
+	if got.tables, err = s.readTables(plan, b.Store); err != nil {
+		return nil
+	}
 	return got
 }
 
@@ -103,10 +108,16 @@ func (s scene) drillPasses(copied object.Store) bool {
 
 	problems, err := p.Problems(s.ctx, plan)
 	s.must(err)
-	return len(problems) == 0
+
+	_, err = s.readTables(plan, copied)
+	return len(problems) == 0 && err == nil
 }
 
-// inGeneratedScene gives a cluster a random past, and a copy with two rounds. earlier is the copy after the first.
+// looksBack is the seed of a cluster whose restore needs an earlier checkpoint, to take a transaction's offsets back.
+// It has no table, since writing one would let that transaction end.
+const looksBack = 3
+
+// inGeneratedScene gives a cluster a random past, and a copy with several rounds. earlier is the copy after the first.
 func inGeneratedScene(t *testing.T, seed uint64, play func(s scene, earlier *bucket)) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLife(t, seed, nil)
@@ -126,16 +137,30 @@ func inGeneratedScene(t *testing.T, seed uint64, play func(s scene, earlier *buc
 			pick(l, deck)(l)
 		}
 		s.settleMoves()
+
+		if seed != looksBack {
+			rows := s.createTable()
+			for range 2 {
+				s.addRows(rows)
+				s.must(s.round(restore.CopyOptions{}))
+			}
+		}
+
 		s.fill()
 		play(s, earlier)
 	})
 }
 
 // harmEach calls try with a duplicate of a store for each object and harm. It returns the first failure.
-func (s scene) harmEach(whole, earlier *bucket, try func(harmed *bucket, key string) error) error {
+// A planted bug must be found in its own folder.
+func (s scene) harmEach(whole, earlier *bucket, blind blindness, try func(harmed *bucket, key string) error) error {
 	for _, key := range whole.Keys() {
 		if key != format.MarkerKey && format.LayoutOf(key).Handling == format.Unknown {
 			s.failf("%s is in no folder of the table", key)
+		}
+
+		if blind != "" && format.LayoutOf(key).Folder != format.Folder(blind) {
+			continue
 		}
 
 		var before []byte
@@ -165,7 +190,7 @@ func (s scene) harmTheCopy(earlier *bucket, blind blindness) error {
 		s.failf("expected a whole copy with schemas and runs, found %v", s.to.Keys())
 	}
 
-	return s.harmEach(s.to, earlier, func(harmed *bucket, key string) error {
+	return s.harmEach(s.to, earlier, blind, func(harmed *bucket, key string) error {
 		if s.drillPasses(blind.view(s, harmed, s.to, key)) && !reflect.DeepEqual(s.restoreFrom(harmed), whole) {
 			return errors.New("the drill passes, and a restore gives less")
 		}
@@ -185,7 +210,7 @@ func (s scene) harmTheNewStore(earlier *bucket, blind blindness) error {
 	s.stop()
 	whole := s.restoreFrom(s.bucket)
 
-	return s.harmEach(s.bucket, earlier, func(harmed *bucket, key string) error {
+	return s.harmEach(s.bucket, earlier, blind, func(harmed *bucket, key string) error {
 		mended, err := restore.MendAfterMove(s.ctx, blind.view(s, harmed, s.bucket, key), s.bucket.Store, false)
 		if err != nil || len(mended.Damage) > 0 || len(mended.Plan.Gaps) > 0 {
 			return fmt.Errorf("expected the old store to mend it, found %+v, %v", mended, err)
@@ -211,7 +236,7 @@ func (s scene) harmThePromotedStore(earlier *bucket, blind blindness) error {
 
 	s.must(goBack(s.to.Store, s.duplicate(s.bucket)))
 
-	return s.harmEach(s.to, earlier, func(harmed *bucket, key string) error {
+	return s.harmEach(s.to, earlier, blind, func(harmed *bucket, key string) error {
 		old := s.duplicate(s.bucket)
 
 		if refusal := goBack(blind.view(s, harmed, s.to, key), old); refusal != nil {
@@ -267,8 +292,7 @@ var harmings = map[string]func(scene, *bucket, blindness) error{
 }
 
 func TestEachObjectIsMissedOrNeedless(t *testing.T) {
-	// In this cluster a restore needs an earlier checkpoint, to take a transaction's offsets back.
-	seeds := []uint64{3}
+	seeds := []uint64{looksBack}
 	for n := range *harmedSeeds {
 		seeds = append(seeds, *firstSeed+n)
 	}
@@ -284,14 +308,13 @@ func TestEachObjectIsMissedOrNeedless(t *testing.T) {
 }
 
 func TestChecksThatLeaveOutAFolderAreFound(t *testing.T) {
-	planted := map[string][]format.Folder{
-		"copy":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
-		"move":       {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
-		"going back": {format.FolderCheckpoints, format.FolderSchemaEntries, format.KindRun.Folder()},
+	planted := []format.Folder{
+		format.FolderCheckpoints, format.FolderSchemaEntries, format.FolderTables,
+		format.KindRun.Folder(), format.KindSegment.Folder(), format.KindSnapshot.Folder(),
 	}
 
 	for name, play := range harmings {
-		for _, folder := range planted[name] {
+		for _, folder := range planted {
 			t.Run(fmt.Sprint(name, "/", folder), func(t *testing.T) {
 				t.Parallel()
 				inGeneratedScene(t, 1, func(s scene, earlier *bucket) {

@@ -1,0 +1,123 @@
+package lives
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"thermocline/index"
+	"thermocline/ingest/partition"
+	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// tableLog gives the tables' writer the records of the cluster that runs.
+type tableLog struct {
+	*index.Reader
+	life *life
+}
+
+// Look implements tables.Log.
+func (l tableLog) Look(_ context.Context, t *metadata.Topic, _ []int64) (all []*tables.Bounds) {
+	for n := range int32(len(t.Shards)) {
+		_, v := l.life.owner(partition.Key{Topic: t.ID, Partition: n})
+		stored := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans}
+		all = append(all, &tables.Bounds{Stored: stored, Stable: v.LSO, End: v.HW, Aborted: v.Aborted})
+	}
+	return all
+}
+
+// createTable returns a partition of a new topic whose table outlives its records.
+func (s scene) createTable() *partitionLog {
+	s.createWith("rows", map[string]string{"retention.ms": "-1", settings.TableValues: "text", settings.TableRetention: "-1"})
+	return s.history.topics[len(s.history.topics)-1].partitions[0]
+}
+
+var writingTables sync.Mutex
+
+// runAlone keeps the pooled encoders of Parquet, which have channels, within one bubble. Two collections empty a pool.
+func runAlone(ctx context.Context, writer *tables.Tables) {
+	writingTables.Lock()
+	defer writingTables.Unlock()
+
+	runtime.GC()
+	runtime.GC()
+	writer.Run(ctx)
+}
+
+// addRows gives the table a new version, with rows that its topic then no longer has.
+func (s scene) addRows(p *partitionLog) {
+	s.write(p, nil)
+	s.writable(p.key()).upload()
+
+	writer := tables.New(tables.Options{
+		Bucket: tables.Bucket{Store: s.bucket.Store, Cluster: clusterID, URL: "s3://lives"},
+		View:   s.broker.view, Log: tableLog{s.broker.reader, s.life}, Leads: func(metadata.ShardID) bool { return true },
+		TempDir: s.t.TempDir(), RestoreWindow: time.Hour, Logger: quiet,
+	})
+	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
+	defer cancel()
+	runAlone(ctx, writer)
+
+	_, at := s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: p.end})
+	p.add(&event{entry: at, kind: startEvent, offset: p.end})
+	s.checkpoint()
+}
+
+// readTables reads all files of a plan's tables, as a drill does. It returns how far each one's first partition goes.
+func (s scene) readTables(plan *restore.Plan, store object.Store) (ends []int64, _ error) {
+	bucket := tables.Bucket{Store: store, Cluster: clusterID}
+	for _, t := range plan.Topics {
+		if !tables.Enabled(t) {
+			continue
+		}
+
+		version, err := bucket.Load(s.ctx, t)
+		if err = errors.Join(err, bucket.Check(s.ctx, t, false)); err != nil {
+			return nil, err
+		}
+		ends = append(ends, version.NextOffset(0))
+	}
+	return ends, nil
+}
+
+func TestTheCopierMissesATableThatHasBegunAgain(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		for range 4 {
+			s.addRows(p)
+		}
+		s.must(s.round(restore.CopyOptions{}))
+
+		for _, key := range keysIn(s.bucket, string(format.FolderTables)) {
+			s.bucket.take(key)
+		}
+		s.addRows(p)
+
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, "metadata.json")
+		s.must(s.round(restore.CopyOptions{AcceptLoss: true}))
+
+		s.grow(1)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, "metadata.json")
+	})
+}
+
+func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.checkpoint()
+		s.must(s.round(restore.CopyOptions{}))
+		s.addRows(p)
+
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
+			s.failf("expected nothing to repair, found %+v: %v", found, said.lines)
+		}
+	})
+}
