@@ -71,7 +71,9 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 		return stuck("source and target are the same cluster: name the target with --bootstrap-server")
 	}
 
-	s.checkCoordinators(from.Topics)
+	if !m.acceptLoss {
+		s.checkCoordinators(from.Topics)
+	}
 
 	s.sourceID = from.Cluster
 	for _, d := range to.Topics.Sorted() {

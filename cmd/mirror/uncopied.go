@@ -35,9 +35,14 @@ func (m cuttingOver) checkLogEnds(ctx context.Context, s *survey) {
 
 	for _, p := range s.pairs {
 		end, listed := ends[p.from.topic][p.from.partition]
+		if !listed {
+			end.Err = cmp.Or(failure, errUnanswered)
+		}
+
+		// An old source, which has no topic ids, may not serve this request to clients.
 		switch {
-		case !listed || lasts(end.Err): // Not every source serves this request to clients.
-			m.say.once("warning: the source does not tell whether it has records that are not replicated yet: %v", cmp.Or(end.Err, failure, errUnanswered))
+		case lasts(end.Err), !listed && p.from.id == kadm.TopicID{}:
+			m.say.once("warning: the source does not tell whether it has records that are not replicated yet: %v", end.Err)
 		case s.add(end.Err, "the end of %v in the source", p):
 		case end.EndOffset > p.to.end:
 			s.add(fmt.Errorf("the offsets %d to %d cannot be read until its replicas have them: see to its in-sync replicas", p.to.end, end.EndOffset-1), "%v in the source", p)

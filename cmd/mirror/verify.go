@@ -216,7 +216,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 			lacks("offsets %d to %d of %v", p.to.end, p.from.end-1, p)
 		}
 		if p.to.start < min(p.from.start, p.to.end) {
-			lacks("the deletion of the offsets below %d of %v", p.from.start, p)
+			m.say.once("warning: %s still has records here that the source has deleted: the next round or the cut-over deletes them", p.from.topic)
 		}
 	}
 	for _, g := range groups {

@@ -29,7 +29,7 @@ func TestCutOverRefusesACopyThatWasAltered(t *testing.T) {
 	m.refuses("starts at offset 0 in the source, at 5 in the target")
 
 	m.trim(m.source, "orders", 7)
-	m.fails("--verify", "the deletion of the offsets below 7")
+	m.succeeds("--verify", "orders still has records here that the source has deleted")
 
 	grown, err := m.target.UpdatePartitions(m.ctx, 2, "orders")
 	must(t, errors.Join(err, grown.Error()))
