@@ -51,6 +51,8 @@ type Promotion struct {
 	// whole is the last point that the copier has finished, or nil.
 	whole *storecopy.Point
 	done  bool
+	// unrepaired tells that a planned promotion has found damage which the old store has too.
+	unrepaired bool
 	// OldFenced tells that Old says what the copy says to the old site.
 	OldFenced bool
 }

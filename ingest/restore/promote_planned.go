@@ -65,6 +65,10 @@ func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, [
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w. The old site takes no writes: run this again", err)
 	}
+
+	if p.unrepaired && len(plan.Gaps) == 0 {
+		plan.Gaps = append(plan.Gaps, Gap{Partition: anyPartition, Reason: "objects are intact in neither store, as said above"})
+	}
 	return plan, partitions, nil
 }
 
@@ -112,7 +116,7 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 
 	other, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
 	if other.Closes() && (h == nil || other.Token != h.Token) {
-		return fmt.Errorf("a planned promotion of the copy %s has begun: let it end, or run `thermocline promote --cancel` with --old-store", other.Store)
+		return fmt.Errorf("a planned promotion of the copy %s has begun: let it end, or run `thermocline promote --cancel` with that copy as --store", other.Store)
 	}
 	return err
 }
@@ -127,7 +131,8 @@ func repairCopy(ctx context.Context, p *Promotion) error {
 	}
 
 	p.Say("the copy is not whole: reading it back and repairing it, while the old site still takes writes")
-	_, err := storecopy.New(storecopy.Options{From: p.Old, To: p.Copy, Promoting: true, Say: p.Say}).Verify(ctx)
+	verified, err := storecopy.New(storecopy.Options{From: p.Old, To: p.Copy, Promoting: true, Say: p.Say}).Verify(ctx)
+	p.unrepaired = verified.Lost > 0
 	return err
 }
 

@@ -47,8 +47,8 @@ func TestTheCopierMissesEachEntryOfTheSchemaLog(t *testing.T) {
 
 				s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, second)
 				s.must(s.round(restore.CopyOptions{AcceptLoss: true}))
-				if copied := keysIn(s.to, string(format.FolderSchemaEntries)); len(copied) != 2 {
-					s.failf("expected the two intact entries, found %v", copied)
+				if copied := keysIn(s.to, string(format.FolderSchemaEntries)); !slices.Equal(copied, s.schemaEntries()) {
+					s.failf("expected the entries that the source has, found %v", copied)
 				}
 			})
 		})

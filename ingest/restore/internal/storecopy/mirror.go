@@ -97,7 +97,12 @@ func copySchema(ctx context.Context, c *Copier, number uint64) error {
 	it := schemaItem(c.cluster, number)
 	it.createOnly = true
 
+	// A damaged entry that is accepted comes as it is, so that no later round meets it again.
 	err := c.transfer.copy(ctx, it)
+	if err != nil && c.accept(err) == nil {
+		it.check = nil
+		err = c.transfer.copy(ctx, it)
+	}
 	if err == nil {
 		c.schemasAfter = it.key
 	}
@@ -124,7 +129,7 @@ func (r *round) checkSchemasAgree(ctx context.Context, prefix string) error {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 
-	if bytes.Equal(copied, original) {
+	if len(copied) > 0 && bytes.Equal(copied, original) {
 		return nil
 	}
 	if len(copied) < replacedBytesMax && schemalog.CheckEntry(copied, schemalog.EntryNumber(r.cluster, r.schemasAfter)) != nil {
