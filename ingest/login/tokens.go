@@ -15,6 +15,9 @@ import (
 	"thermocline/metadata/settings"
 )
 
+// ErrKeysUnavailable is for a token that may be right.
+var ErrKeysUnavailable = errors.New("the token is signed by none of the keys that the broker has, and loading the issuer's keys (JWKS) has failed: see the broker's log")
+
 // Tokens checks JSON Web Tokens against their issuer's keys (KIP-768).
 type Tokens struct {
 	keys     *keySet
@@ -64,7 +67,7 @@ func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires t
 	fault := t.fault(&claims)
 	switch {
 	case !signed && err == nil && t.keys.unavailable.Load():
-		fault = "is signed by none of the keys that the broker has, and loading the issuer's keys (JWKS) has failed: see the broker's log"
+		return "", time.Time{}, fmt.Errorf("invalid_token: %w", ErrKeysUnavailable)
 	case !signed:
 		fault = "is not a JWT that one of the issuer's keys has signed"
 	case strings.TrimSpace(user) == "" || len(user) > maxNameBytes:

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/login"
 	"thermocline/ingest/wire"
 )
 
@@ -30,6 +31,9 @@ func (u users) Password(ctx context.Context, _, user, password string) (wire.Pri
 }
 
 func (users) Token(_ context.Context, _, bearer string) (wire.Principal, time.Time, error) {
+	if bearer == "unchecked" {
+		return wire.Principal{}, time.Time{}, login.ErrKeysUnavailable
+	}
 	if bearer != "t" {
 		return wire.Principal{}, time.Time{}, errors.New("wrong")
 	}
@@ -155,4 +159,11 @@ func TestGuessingHoldsFewConnections(t *testing.T) {
 			t.Error("expected one more guess to be turned away, and others to get in")
 		}
 	})
+}
+
+func TestATokenThatCannotBeCheckedIsNotCalledWrong(t *testing.T) {
+	_, err := locked(users{}).Admit(request(there, loopback, "Authorization", "Bearer unchecked"), Look)
+	if err == nil || err.Error() != login.ErrKeysUnavailable.Error() {
+		t.Errorf("expected a refusal that names the issuer's keys, found %v", err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -11,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"thermocline/ingest/login"
 	"thermocline/ingest/wire"
 )
 
@@ -71,6 +73,9 @@ func (g *Gate) verify(r *http.Request, rules *Rules, given Credentials) (session
 	} else {
 		s.user, s.stamp = given.User, rules.Logins.Stamp(given.User) // first: a change meanwhile ends the session
 		who, err = rules.Logins.Password(r.Context(), from.String(), given.User, given.Password)
+	}
+	if errors.Is(err, login.ErrKeysUnavailable) {
+		return session{}, Refuse(http.StatusUnauthorized, "%v", login.ErrKeysUnavailable)
 	}
 	if err != nil {
 		return session{}, Refuse(http.StatusUnauthorized, "the name, password or token is wrong")
