@@ -143,6 +143,9 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.suspects(), err)}
 	}
 
+	if errors.As(err, new(*aws.RequestCanceledError)) && strings.Contains(s.suspects(), serviceProcess) {
+		err = fmt.Errorf("it has not responded in time, or a child of the process keeps its output open: %w", err)
+	}
 	if unresolved := s.lookups.Failure(); unresolved != nil {
 		err = fmt.Errorf("%w: %w", unresolved.Err, err)
 	}

@@ -74,7 +74,7 @@ func TestACredentialProcessEndsThoughItsChildHangs(t *testing.T) {
 
 		// The first caller gives up before the process has ended.
 		source := withKeySource(cfg.Credentials, nil)
-		for i, want := range []string{"is not available", "has failed: it passed its deadline"} {
+		for i, want := range []string{"is not available: it has not responded in time", "has failed: it passed its deadline"} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(i)*time.Minute)
 			_, err = source.Retrieve(ctx)
 			cancel()
