@@ -17,7 +17,9 @@ const (
 	// beyond what one pass takes, so that the log never runs dry.
 	queueCount = 4096
 	queueBytes = 16 << 20
-	// quietBytes more are for sources that have nothing in the queue, and bring at most quietBytes/16.
+	// firstBytes more are for sources that have nothing in the queue. Others' smaller proposals would else always fit first.
+	firstBytes = 8 << 20
+	// quietBytes on top are for those of them that bring at most quietBytes/16.
 	quietBytes = 1 << 20
 	// passBytes is what one pass of the loop takes from the queue.
 	passBytes = 4 << 20
@@ -175,8 +177,11 @@ func (q *queues) appended(done appendDone, snapshot bool) bool {
 func (q *queues) propose(p *Proposal) bool {
 	q.mu.Lock()
 	most := queueBytes
-	if p.Bytes <= quietBytes/16 && !q.client.Has(p.Source) {
-		most += quietBytes
+	if !q.client.Has(p.Source) {
+		most += firstBytes
+		if p.Bytes <= quietBytes/16 {
+			most += quietBytes
+		}
 	}
 
 	full := q.client.Len() >= queueCount || q.client.Bytes()+p.Bytes > most && q.client.Len() > 0

@@ -102,3 +102,20 @@ func TestSystemProposalsFindRoom(t *testing.T) {
 		t.Errorf("%d system proposals wait, expected %d", n, queueCount)
 	}
 }
+
+func TestAQuietSourceFindsRoomForAnyUsualBatch(t *testing.T) {
+	for _, busy := range []int{16 << 10, 128 << 10, 1 << 20} {
+		q := newQueues()
+		for q.propose(&Proposal{Source: 1, Bytes: busy}) {
+		}
+
+		// The large ones of many sources leave room for a small one too.
+		source := uint64(2)
+		for q.propose(&Proposal{Source: source, Bytes: 1 << 20}) {
+			source++
+		}
+		if taken := source - 2; taken != firstBytes>>20 || !q.propose(&Proposal{Source: source, Bytes: 100}) {
+			t.Errorf("beside batches of %d bytes: expected room for %d large ones and a small one, found %d large ones", busy, firstBytes>>20, taken)
+		}
+	}
+}
