@@ -129,11 +129,10 @@ func (loads partitionLoads) areUneven(shards []*metadata.Shard) bool {
 	return false
 }
 
-// merged adds up what all leaders have told. A partition may have moved since, so its present shard's row may lack it.
+// merged has the busy partitions of all leaders. A partition may have moved since, so its present shard's row may lack it.
 func (loads partitionLoads) merged() *metadata.PartitionLoads {
 	all := &metadata.PartitionLoads{Busy: map[string]map[int32]int64{}}
 	for _, told := range loads {
-		all.Rest += told.Rest
 		for topic, rates := range told.Busy {
 			if all.Busy[topic] == nil {
 				all.Busy[topic] = map[int32]int64{}
@@ -146,18 +145,29 @@ func (loads partitionLoads) merged() *metadata.PartitionLoads {
 	return all
 }
 
-// partitionRates tells the bytes a second of any partition. Those that are not named as busy share the rest.
-func partitionRates(told *metadata.PartitionLoads, topics []*metadata.Topic) func(*metadata.Topic, int32) int64 {
-	quiet := 0
+// partitionRates tells the bytes a second of any partition. Those that are not named as busy share the rest of their own shard.
+func partitionRates(loads partitionLoads, topics []*metadata.Topic) func(*metadata.Topic, int32) int64 {
+	told := loads.merged()
+
+	quiet := map[metadata.ShardID]int64{}
 	for _, t := range topics {
-		quiet += len(t.Shards) - len(told.Busy[t.Name])
+		for p, shard := range t.Shards {
+			if _, named := told.Busy[t.Name][int32(p)]; !named {
+				quiet[shard]++
+			}
+		}
 	}
 
 	return func(t *metadata.Topic, p int32) int64 {
 		if rate, named := told.Busy[t.Name][p]; named {
 			return rate
 		}
-		return told.Rest / int64(max(quiet, 1))
+
+		shard := t.Shards[p]
+		if loads[shard] == nil {
+			return 0
+		}
+		return loads[shard].Rest / quiet[shard]
 	}
 }
 
@@ -165,7 +175,7 @@ func partitionRates(told *metadata.PartitionLoads, topics []*metadata.Topic) fun
 func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]metadata.ShardID, loads partitionLoads) {
 	s := newSwapper(shards)
 	told := loads.merged()
-	rateOf := partitionRates(told, topics)
+	rateOf := partitionRates(loads, topics)
 
 	for i, t := range topics {
 		busy := told.Busy[t.Name]

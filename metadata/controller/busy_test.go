@@ -14,16 +14,19 @@ import (
 	"thermocline/metadata/memory"
 )
 
-func TestQuietPartitionsShareTheRestOfAllShards(t *testing.T) {
+func TestQuietPartitionsShareTheRestOfTheirShard(t *testing.T) {
 	topics := []*metadata.Topic{{Name: "a", Shards: []metadata.ShardID{1, 1, 2}}, {Name: "b", Shards: []metadata.ShardID{1, 2}}}
 	loads := partitionLoads{
 		1: {Busy: map[string]map[int32]int64{"a": {1: 500}}, Rest: 60},
 		2: {Rest: 20},
 	}
 
-	rateOf := partitionRates(loads.merged(), topics)
-	if busy, quiet := rateOf(topics[0], 1), rateOf(topics[0], 0); busy != 500 || quiet != 20 {
-		t.Errorf("expected the rates 500 and 20, found %d and %d", busy, quiet)
+	rateOf := partitionRates(loads, topics)
+	if busy, quiet := rateOf(topics[0], 1), rateOf(topics[0], 0); busy != 500 || quiet != 30 {
+		t.Errorf("expected the rates 500 and 30, found %d and %d", busy, quiet)
+	}
+	if other := rateOf(topics[1], 1); other != 10 {
+		t.Errorf("expected the rate 10 in the other shard, found %d", other)
 	}
 }
 

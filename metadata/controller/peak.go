@@ -24,7 +24,7 @@ func (loads partitionLoads) swapsAlone(shards []*metadata.Shard, topics []*metad
 
 // peakLoad is how many times the mean load the busiest broker leads after some moves.
 func peakLoad(moves []Relocation, shards []*metadata.Shard, topics []*metadata.Topic, loads partitionLoads) float64 {
-	rateOf := partitionRates(loads.merged(), topics)
+	rateOf := partitionRates(loads, topics)
 
 	rates := map[metadata.ShardID]int64{}
 	for _, t := range topics {
