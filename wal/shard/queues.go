@@ -19,6 +19,8 @@ const (
 	queueBytes = 16 << 20
 	// firstBytes more are for sources that have nothing in the queue. Others' smaller proposals would else always fit first.
 	firstBytes = 8 << 20
+	// usualBytes of room is what each of them needs at least, so that usual batches of all sizes have the same chance.
+	usualBytes = 2 << 20
 	// quietBytes on top are for those of them that bring at most quietBytes/16.
 	quietBytes = 1 << 20
 	// passBytes is what one pass of the loop takes from the queue.
@@ -176,15 +178,17 @@ func (q *queues) appended(done appendDone, snapshot bool) bool {
 // room for the system's.
 func (q *queues) propose(p *Proposal) bool {
 	q.mu.Lock()
-	most := queueBytes
-	if !q.client.Has(p.Source) {
+	most, needed := queueBytes, p.Bytes
+	switch {
+	case q.client.Has(p.Source):
+	case p.Bytes <= quietBytes/16:
+		most += firstBytes + quietBytes
+	default:
 		most += firstBytes
-		if p.Bytes <= quietBytes/16 {
-			most += quietBytes
-		}
+		needed = max(needed, usualBytes)
 	}
 
-	full := q.client.Len() >= queueCount || q.client.Bytes()+p.Bytes > most && q.client.Len() > 0
+	full := q.client.Len() >= queueCount || q.client.Bytes()+needed > most && q.client.Len() > 0
 	if p.Class == ClassSystem {
 		full = len(q.system) >= queueCount
 	}

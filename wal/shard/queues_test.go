@@ -114,8 +114,19 @@ func TestAQuietSourceFindsRoomForAnyUsualBatch(t *testing.T) {
 		for q.propose(&Proposal{Source: source, Bytes: 1 << 20}) {
 			source++
 		}
-		if taken := source - 2; taken != firstBytes>>20 || !q.propose(&Proposal{Source: source, Bytes: 100}) {
-			t.Errorf("beside batches of %d bytes: expected room for %d large ones and a small one, found %d large ones", busy, firstBytes>>20, taken)
+		if taken := source - 2; taken != 7 || !q.propose(&Proposal{Source: source, Bytes: 100}) {
+			t.Errorf("beside batches of %d bytes: expected room for 7 large ones and a small one, found %d large ones", busy, taken)
 		}
+	}
+}
+
+func TestALargeBatchFindsRoomAsSoonAsASmallerOne(t *testing.T) {
+	q := newQueues()
+	for source := uint64(1); q.propose(&Proposal{Source: source, Bytes: 128 << 10}); source++ {
+	}
+
+	q.client.Pop()
+	if !q.propose(&Proposal{Source: 1 << 20, Bytes: 1 << 20}) {
+		t.Error("only a smaller batch could take the place of the one that has left")
 	}
 }
