@@ -13,7 +13,10 @@ import (
 	"thermocline/wal/shard"
 )
 
-// proposal is all that a request has for one shard.
+// turnBytes bounds a proposal of several partitions. A shard takes each one whole, and other connections wait until it has crossed the links.
+const turnBytes = 1 << 20
+
+// proposal is what a request has for one shard, or a part of that.
 type proposal struct {
 	shard.Proposal
 	replica backend.Replica
@@ -30,13 +33,14 @@ type proposal struct {
 // noResult marks a command that only prepares the next one, whose result it shares.
 const noResult = -1
 
-// addCommand adds a command to the proposal for its shard.
+// addCommand adds a command to the last proposal for its shard, or to a new one.
 func addCommand(proposals []proposal, target *backend.Target, command any, bytes, result int) []proposal {
-	i := 0
-	for i < len(proposals) && proposals[i].replica != target.Replica {
-		i++
+	i := len(proposals) - 1
+	for i >= 0 && proposals[i].replica != target.Replica {
+		i--
 	}
-	if i == len(proposals) {
+	if i < 0 || !proposals[i].takes(bytes, result) {
+		i = len(proposals)
 		proposals = append(proposals, proposal{replica: target.Replica, shardID: target.Shard})
 	}
 
@@ -45,6 +49,12 @@ func addCommand(proposals []proposal, target *backend.Target, command any, bytes
 	p.results = append(p.results, result)
 	p.Bytes += bytes
 	return proposals
+}
+
+// takes tells whether another command belongs in the proposal. Those that share a result stay together.
+func (p *proposal) takes(bytes, result int) bool {
+	last := p.results[len(p.results)-1]
+	return p.Bytes+bytes <= turnBytes || last == noResult || last == result
 }
 
 // propose hands each proposal to its shard, or queues it for a busy one. The request's frame is
