@@ -34,7 +34,7 @@ func raiseFence(b *Broker) {
 	info := b.view.Cluster().Info
 	o := restore.FenceOptions{
 		Cluster: info.ID, Owner: info.Owner, FormerOwners: info.Restored.Former,
-		Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, Logger: b.log,
+		Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, InProcess: b.ownStore(), Logger: b.log,
 	}
 	if url := b.cfg.Get("store.copy.url"); url != "" {
 		o.OpenCopy = func(ctx context.Context) (object.Store, error) {

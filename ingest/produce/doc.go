@@ -4,7 +4,7 @@
 // the batches of one connection reach their shards in the order in which they were sent.
 //
 //	request ─► validate ─┬─ ready ───────────────► propose ─► shard ─► results ─► respond
-//	              ▲      ├─ joining ─► join ─────► (for each shard, a MiB each)
+//	              ▲      ├─ joining ─► join ─────► (proposals of about 1 MiB for each shard)
 //	              └─ late┘
 //
 // Validate locates each partition and checks its batch, which stays a slice of the request's

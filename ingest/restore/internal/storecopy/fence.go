@@ -35,6 +35,8 @@ type FenceOptions struct {
 	// Store is the cluster's own. ReadOnly tells that this broker may not write to it.
 	Store    object.Store
 	ReadOnly bool
+	// InProcess tells that the store is this process's memory, which has no marker.
+	InProcess bool
 	// OpenCopy is nil if the cluster knows of no copy.
 	OpenCopy func(context.Context) (object.Store, error)
 	Logger   *slog.Logger
@@ -192,7 +194,7 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 	}
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
-	if h == nil && err == nil && proof {
+	if h == nil && err == nil && proof && !f.o.InProcess {
 		err = checkRemoved(ctx, f.o.Store)
 	}
 	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
