@@ -88,6 +88,11 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 		n++
 	}
 
+	// A request that takes several turns may wait anew for each.
+	if n > 0 && n < len(lane) && lane[n].req == lane[n-1].req {
+		lane[n].deadline = time.Now().Add(queueWait)
+	}
+
 	if n < len(lane) && (ctx.Err() != nil || !time.Now().Before(lane[n].deadline)) {
 		for ; n < len(lane); n++ {
 			lane[n].fail(shard.ErrBusy)
