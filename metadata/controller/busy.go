@@ -58,8 +58,9 @@ func linksOf(s *metadata.Shard) map[link]float64 {
 
 // weighed is a partition that may be swapped.
 type weighed struct {
-	topic int // its index
-	rate  float64
+	topic     int // its index
+	partition int
+	rate      float64
 	// from is where it is without this plan; to points into the plan.
 	from metadata.ShardID
 	to   *metadata.ShardID
@@ -193,14 +194,16 @@ func swapBusy(shards []*metadata.Shard, topics []*metadata.Topic, placed [][]met
 			s.add(shard, float64(rate))
 			// Coordinators are not moved to make room for others.
 			if !shard.Pinned && (busy != nil || !t.HasSlots()) {
-				s.put(shard, &weighed{topic: i, rate: float64(rate), from: from, to: &placed[i][p]})
+				s.put(shard, &weighed{topic: i, partition: p, rate: float64(rate), from: from, to: &placed[i][p]})
 			}
 		}
 	}
 
 	for _, shard := range s.shards {
 		for _, partitions := range shard.topics {
-			slices.SortStableFunc(partitions, func(a, b *weighed) int { return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.rate, b.rate)) })
+			slices.SortStableFunc(partitions, func(a, b *weighed) int {
+				return cmp.Or(cmp.Compare(a.from, b.from), cmp.Compare(a.rate, b.rate), scattered(a.partition, b.partition))
+			})
 		}
 	}
 
@@ -338,12 +341,19 @@ func (s *swapper) improve(best *swap, heavy, light *filled, newRoutes bool) {
 // appendSurplus adds the partitions that can go to another shard in exchange for one of any topic. Their own
 // topic stays as even, since the other broker leads fewer of its partitions.
 func (s *swapper) appendSurplus(kept []*weighed, from, to *filled) []*weighed {
-	for _, topic := range slices.Sorted(maps.Keys(from.topics)) {
+	for _, topic := range slices.SortedFunc(maps.Keys(from.topics), scattered) {
 		if led := s.led[topic]; led[from.Home] > led[to.Home] {
 			kept = appendDistinct(kept, from.topics[topic])
 		}
 	}
 	return kept
+}
+
+// scattered orders topics or partitions so that any first few are a fair sample. Quiet partitions count with their
+// shard's mean, and neighbours may all be idle.
+func scattered(a, b int) int {
+	const golden = 2654435761 // 2³² over the golden ratio
+	return cmp.Compare(uint32(a)*golden, uint32(b)*golden)
 }
 
 // appendDistinct leaves out each partition that is like one that is there. The quiet ones from one shard all are,

@@ -162,3 +162,23 @@ func BenchmarkOneWideTopic(b *testing.B) {
 		})
 	}
 }
+
+func TestLikePartitionsAreTakenFromAllOverTheTopics(t *testing.T) {
+	s := newSwapper([]*metadata.Shard{{ID: 1, Home: 1}, {ID: 2, Home: 2}})
+	heavy, light := s.shards[0], s.shards[1]
+	for topic := range 400 {
+		s.led = append(s.led, map[metadata.BrokerID]int{})
+		s.put(heavy, &weighed{topic: topic, rate: 1, from: 1, to: new(metadata.ShardID)})
+	}
+
+	var quarters [4]int
+	for range 40 {
+		p := s.appendSurplus(nil, heavy, light)[0]
+		s.remove(heavy, p)
+		quarters[p.topic/100]++
+	}
+
+	if min(quarters[0], quarters[1], quarters[2], quarters[3]) < 8 {
+		t.Errorf("expected about 10 from each quarter of the topics, found %v", quarters)
+	}
+}
