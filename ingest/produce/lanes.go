@@ -15,7 +15,7 @@ import (
 type lanes struct {
 	mu      sync.Mutex
 	byShard map[backend.Replica][]*proposal
-	queued  int
+	queued  int           // the sum of requestsIn over the lanes
 	room    chan struct{} // closed when a proposal leaves, and nil while nobody waits for that
 }
 
@@ -32,12 +32,16 @@ func (l *lanes) submit(p *proposal) {
 			return
 		}
 
-		if l.queued < maxQueued {
+		// The further parts of a request take no place, or one large request would block the other shards.
+		continues := busy && lane[len(lane)-1].req == p.req
+		if continues || l.queued < maxQueued {
 			if l.byShard == nil {
 				l.byShard = map[backend.Replica][]*proposal{}
 			}
 			l.byShard[p.replica] = append(lane, p)
-			l.queued++
+			if !continues {
+				l.queued++
+			}
 			l.mu.Unlock()
 
 			if !busy {
@@ -88,9 +92,9 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 		n++
 	}
 
-	// A request that takes several turns may wait anew for each.
-	if n > 0 && n < len(lane) && lane[n].req == lane[n-1].req {
-		lane[n].deadline = time.Now().Add(queueWait)
+	// A request that takes several turns may wait anew for each. Without acks, any progress counts.
+	if n > 0 && n < len(lane) && (lane[n].req == lane[n-1].req || lane[n].req.msg.Acks == 0) {
+		lane[n].deadline = lane[n].req.queueDeadline()
 	}
 
 	if n < len(lane) && (ctx.Err() != nil || !time.Now().Before(lane[n].deadline)) {
@@ -99,8 +103,12 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 		}
 	}
 
-	l.queued -= n
-	if n > 0 && l.room != nil {
+	if n == 0 {
+		return false
+	}
+
+	l.queued -= requestsIn(lane) - requestsIn(lane[n:])
+	if l.room != nil {
 		close(l.room)
 		l.room = nil
 	}
@@ -111,4 +119,15 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 	}
 	l.byShard[r] = lane[n:]
 	return false
+}
+
+// requestsIn counts the requests whose proposals are in a lane.
+func requestsIn(lane []*proposal) int {
+	n := 0
+	for i, p := range lane {
+		if i == 0 || p.req != lane[i-1].req {
+			n++
+		}
+	}
+	return n
 }

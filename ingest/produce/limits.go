@@ -19,12 +19,14 @@ const (
 	// maxTimeout caps a request's timeout_ms.
 	maxTimeout = 5 * time.Minute
 
-	// maxQueued is how many proposals of one connection may wait for busy shards. Beyond that the
-	// connection is not read, which is the back-pressure.
+	// maxQueued is how many requests of one connection may wait for busy shards, counted once for each
+	// shard. Beyond that the connection is not read, which is the back-pressure.
 	maxQueued = 8
 	// queueWait is how long a proposal waits for a busy shard, and queuePoll the pause between two tries.
 	queueWait = 5 * time.Second
 	queuePoll = time.Millisecond
+	// queueWaitWithoutAcks takes its place under acks=0, where nobody sends a refused batch again.
+	queueWaitWithoutAcks = time.Minute
 	// maxRefusals is how many producers with a refused batch a connection remembers.
 	maxRefusals = 1_000
 	// refusalAge is how long later batches wait for a refused one. Clients that retry do so within seconds.

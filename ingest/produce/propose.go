@@ -65,7 +65,7 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 	}
 
 	req.results.expect(len(proposals))
-	deadline := time.Now().Add(max(req.timeout(queueWait), queuePoll))
+	deadline := req.queueDeadline()
 
 	for i := range proposals {
 		p := &proposals[i]

@@ -48,6 +48,14 @@ func (req *request) timeout(limit time.Duration) time.Duration {
 	return min(max(time.Duration(req.msg.TimeoutMillis)*time.Millisecond, 0), limit)
 }
 
+// queueDeadline is when a proposal stops waiting for a busy shard, if it begins now.
+func (req *request) queueDeadline() time.Time {
+	if req.msg.Acks == 0 {
+		return time.Now().Add(queueWaitWithoutAcks)
+	}
+	return time.Now().Add(max(req.timeout(queueWait), queuePoll))
+}
+
 // maxDecompressed is how many bytes all batches of the request may decompress to.
 func (req *request) maxDecompressed() int { return decompressBase + decompressFactor*req.wire.Size }
 

@@ -2,9 +2,13 @@ package produce
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"thermocline/ingest/internal/backend"
+	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
 
@@ -38,18 +42,64 @@ func (r *takingOne) Propose(*shard.Proposal) error {
 }
 
 func TestARequestThatAdvancesOutlastsItsDeadline(t *testing.T) {
-	replica, req := &takingOne{}, &request{conn: &Conn{}}
+	replica, req := &takingOne{}, &request{conn: &Conn{}, msg: &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 60_000}}
 	part := func() *proposal {
 		p := &proposal{replica: replica, req: req}
 		p.Copied = func() { t.Fatal("a part was refused") }
 		return p
 	}
 
-	l := &lanes{byShard: map[backend.Replica][]*proposal{replica: {part(), part(), part()}}, queued: 3}
+	l := &lanes{byShard: map[backend.Replica][]*proposal{replica: {part(), part(), part()}}, queued: 1}
 	for left := 2; left >= 0; left-- {
 		replica.full = false
-		if l.advance(t.Context(), replica); l.queued != left {
-			t.Fatalf("expected %d parts to wait, found %d", left, l.queued)
+		if l.advance(t.Context(), replica); len(l.byShard[replica]) != left || l.queued != min(left, 1) {
+			t.Fatalf("expected %d parts of one request to wait, found %d of %d", left, len(l.byShard[replica]), l.queued)
 		}
 	}
+}
+
+func TestALargeRequestForABusyShardHoldsNoOtherShardBack(t *testing.T) {
+	s, row, end := twoShards(t)
+	busy := s.Cluster.Replicas[1]
+	busy.Change(func() { busy.Full = true })
+
+	part := func() *kmsg.ProduceRequest {
+		return produceRequest(9, row, 0, 0, testBatch(batch.None, strings.Repeat("v", turnBytes*2/3)))
+	}
+	large := part()
+	for range maxQueued + 1 {
+		with(large, part())
+	}
+
+	w := dial(t, s.Addr)
+	w.Send(large)
+	w.Send(produceRequest(9, row, 1, 0, testBatch(batch.None, "fine")))
+	eventually(t, "the shard with room has its batch", func() bool { return end(1) == 1 })
+
+	busy.Change(func() { busy.Full = false })
+	eventually(t, "the busy shard has all parts", func() bool { return end(0) == maxQueued+2 })
+}
+
+func TestABatchWithoutAcksOutwaitsOneThatIsSentAgain(t *testing.T) {
+	s, row, end := twoShards(t)
+	busy := s.Cluster.Replicas[1]
+	busy.Change(func() { busy.Full = true })
+
+	silent := produceRequest(9, row, 0, 0, testBatch(batch.None, "once"))
+	silent.TimeoutMillis = 1
+	w := dial(t, s.Addr)
+	w.Send(silent)
+	w.Send(produceRequest(9, row, 1, 0, testBatch(batch.None, "behind it")))
+	eventually(t, "the first batch waits", func() bool { return end(1) == 1 })
+
+	acked := produceRequest(9, row, 0, -1, testBatch(batch.None, "again"))
+	acked.TimeoutMillis = 100
+	other := dial(t, s.Addr)
+	other.Send(acked)
+	if code := firstError(other.Receive(acked, 1)); code == 0 {
+		t.Fatal("expected the busy shard to refuse the batch with acks")
+	}
+
+	busy.Change(func() { busy.Full = false })
+	eventually(t, "the batch without acks is written", func() bool { return end(0) >= 1 })
 }

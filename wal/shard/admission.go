@@ -73,10 +73,18 @@ func (a *admission) refusal(p *Proposal) error {
 		a.stats.LogFull.Add(1)
 		return ErrLogFull
 	case (p.Acks == AcksAll || p.Acks == AcksMemory) && a.backlog.Load():
-		a.stats.QueueFull.Add(1)
-		return ErrBusy
+		return a.busy(p)
 	}
 	return nil
+}
+
+// busy returns ErrBusy, and counts each proposal that gets it once.
+func (a *admission) busy(p *Proposal) error {
+	if !p.foundBusy {
+		a.stats.QueueFull.Add(1)
+	}
+	p.foundBusy = true
+	return ErrBusy
 }
 
 // intakeShare is how many bytes of client data a shard may take in one tick

@@ -131,6 +131,9 @@ type Proposal struct {
 	// Done gets one outcome for each command, exactly once, from the shard's
 	// goroutine; it must not block. Outcomes belong to the callee.
 	Done func(outcomes []Outcome)
+
+	// foundBusy is set once ErrBusy has been counted, since callers try again every millisecond.
+	foundBusy bool
 }
 
 // Outcome is one command's fate.

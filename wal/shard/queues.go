@@ -17,12 +17,10 @@ const (
 	// beyond what one pass takes, so that the log never runs dry.
 	queueCount = 4096
 	queueBytes = 16 << 20
-	// firstBytes more are for sources that have nothing in the queue. Others' smaller proposals would else always fit first.
+	// firstBytes more are for sources that have nothing in the queue.
 	firstBytes = 8 << 20
-	// usualBytes of room is what each of them needs at least, so that usual batches of all sizes have the same chance.
-	usualBytes = 2 << 20
-	// quietBytes on top are for those of them that bring at most quietBytes/16.
-	quietBytes = 1 << 20
+	// smallBytes is the most that a small proposal has. Those of such sources get firstBytes once more.
+	smallBytes = 64 << 10
 	// passBytes is what one pass of the loop takes from the queue.
 	passBytes = 4 << 20
 	// controlCount bounds heartbeats, votes and answers; beyond it they are
@@ -178,17 +176,17 @@ func (q *queues) appended(done appendDone, snapshot bool) bool {
 // room for the system's.
 func (q *queues) propose(p *Proposal) bool {
 	q.mu.Lock()
-	most, needed := queueBytes, p.Bytes
+	most := queueBytes
 	switch {
 	case q.client.Has(p.Source):
-	case p.Bytes <= quietBytes/16:
-		most += firstBytes + quietBytes
+	case p.Bytes <= smallBytes:
+		most += 2 * firstBytes
 	default:
 		most += firstBytes
-		needed = max(needed, usualBytes)
 	}
 
-	full := q.client.Len() >= queueCount || q.client.Bytes()+needed > most && q.client.Len() > 0
+	// The last one may exceed the bound. If it had to fit, smaller ones would always take its place.
+	full := q.client.Len() >= queueCount || q.client.Bytes() >= most
 	if p.Class == ClassSystem {
 		full = len(q.system) >= queueCount
 	}

@@ -2,6 +2,7 @@ package shard
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -114,19 +115,36 @@ func TestAQuietSourceFindsRoomForAnyUsualBatch(t *testing.T) {
 		for q.propose(&Proposal{Source: source, Bytes: 1 << 20}) {
 			source++
 		}
-		if taken := source - 2; taken != 7 || !q.propose(&Proposal{Source: source, Bytes: 100}) {
-			t.Errorf("beside batches of %d bytes: expected room for 7 large ones and a small one, found %d large ones", busy, taken)
+		if taken := source - 2; taken != 8 || !q.propose(&Proposal{Source: source, Bytes: 100}) {
+			t.Errorf("beside batches of %d bytes: expected room for 8 large ones and a small one, found %d large ones", busy, taken)
 		}
 	}
 }
 
 func TestALargeBatchFindsRoomAsSoonAsASmallerOne(t *testing.T) {
-	q := newQueues()
-	for source := uint64(1); q.propose(&Proposal{Source: source, Bytes: 128 << 10}); source++ {
-	}
+	for _, large := range []int{1 << 20, 9 << 20, 64 << 20} {
+		q := newQueues()
+		for source := uint64(1); q.propose(&Proposal{Source: source, Bytes: 128 << 10}); source++ {
+		}
 
-	q.client.Pop()
-	if !q.propose(&Proposal{Source: 1 << 20, Bytes: 1 << 20}) {
-		t.Error("only a smaller batch could take the place of the one that has left")
+		q.client.Pop()
+		if !q.propose(&Proposal{Source: 1 << 20, Bytes: large}) {
+			t.Errorf("only a batch of less than %d bytes could take the place of the one that has left", large)
+		}
+	}
+}
+
+func TestAProposalThatWaitsIsCountedOnce(t *testing.T) {
+	a := admission{stats: &Stats{}}
+	a.backlog.Store(true)
+
+	first, second := &Proposal{Acks: AcksAll}, &Proposal{Acks: AcksAll}
+	for _, p := range []*Proposal{first, first, second, first} {
+		if err := a.refusal(p); !errors.Is(err, ErrBusy) {
+			t.Fatalf("expected ErrBusy, found %v", err)
+		}
+	}
+	if counted := a.stats.QueueFull.Load(); counted != 2 {
+		t.Errorf("expected 2 proposals to be counted, found %d", counted)
 	}
 }

@@ -424,8 +424,7 @@ func (r *Runner) Propose(p *Proposal) error {
 		return err
 	}
 	if !r.queues.propose(p) {
-		r.stats.QueueFull.Add(1)
-		return ErrBusy
+		return r.admission.busy(p)
 	}
 	// While the log is at work, proposals gather in the queue and share an entry.
 	r.turn.work(p.Inline && !r.turn.appending.Load())
