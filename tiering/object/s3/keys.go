@@ -32,7 +32,7 @@ const (
 	serviceProcess   = "the credential_process"
 )
 
-// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS and of a container
+// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS, of a container and of a process
 // when half of their time is over, so that the service may be away for the other half without any effect.
 type keySource struct {
 	cache   *aws.CredentialsCache
@@ -80,7 +80,7 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	s.mu.Lock()
 	keys := s.keys
 	valid := keys.HasKeys() && !keys.Expired()
-	due := valid && keys.CanExpire && (s.service == serviceSTS || s.service == serviceContainer) && time.Now().After(s.renewAt)
+	due := valid && keys.CanExpire && s.renewsEarly() && time.Now().After(s.renewAt)
 	if due {
 		s.renewAt = halfWayTo(keys.Expires) // the next try, should this one fail
 	}
@@ -96,7 +96,11 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return keys, nil
 }
 
-// renew asks for keys while the present ones are still valid. It ends by keysTimeout.
+func (s *keySource) renewsEarly() bool {
+	return s.service == serviceSTS || s.service == serviceContainer || s.service == serviceProcess
+}
+
+// renew asks for keys while the present ones are still valid. It ends by the service's deadline.
 func (s *keySource) renew(ctx context.Context, expires time.Time) {
 	if _, err := s.ask(ctx); err != nil {
 		s.logger.Warn("renewing the store's keys failed: uploads and cold reads stop when they expire; will retry",

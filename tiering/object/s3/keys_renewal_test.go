@@ -21,12 +21,18 @@ func keysForAnHour() aws.Credentials {
 
 // A request to the store is mostly over before STS responds.
 func TestARenewalOutlivesTheRequestThatBeganIt(t *testing.T) {
+	for _, service := range []string{serviceSTS, serviceContainer, serviceProcess} {
+		t.Run(service, func(t *testing.T) { testEarlyRenewal(t, service) })
+	}
+}
+
+func testEarlyRenewal(t *testing.T, service string) {
 	synctest.Test(t, func(t *testing.T) {
 		sts := aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) {
 			<-time.After(time.Second)
 			return keysForAnHour(), nil
 		})
-		source := &keySource{cache: aws.NewCredentialsCache(sts), service: serviceSTS, logger: slog.New(slog.DiscardHandler)}
+		source := &keySource{cache: aws.NewCredentialsCache(sts), service: service, logger: slog.New(slog.DiscardHandler)}
 		request := func() aws.Credentials {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
