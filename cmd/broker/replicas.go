@@ -83,7 +83,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 	}
 	var err error
 	b.sealing, err = sealing.New(sealing.Options{
-		Cluster: clusterID, Replica: b.replica, View: b.view, Store: b.uploads, Ready: b.witness.Wait,
+		Cluster: clusterID, Replica: b.replica, View: b.view, Store: provingAbsence(b), Ready: b.witness.Wait,
 		TempDir: uploadDir, SegmentBytes: int64(b.cfg.SegmentBytes), SegmentAge: b.cfg.SegmentMaxAge, Tracer: b.tracer,
 		LinkWaits: &b.shardStats.LinkWaits, Log: b.writer.Writer, Reader: b.reader, GatherDelay: cacheLease(&b.cfg),
 		Rolled: func(id metadata.ShardID) { b.archiver.Ask(id, math.MaxUint64) }, Fail: b.fail, Logger: b.log,

@@ -229,6 +229,14 @@ const inProcess = "memory:"
 // ownStore tells that the store is this process's, and nobody else's.
 func (b *Broker) ownStore() bool { return strings.HasPrefix(b.cfg.StoreURL, inProcess) }
 
+// provingAbsence is the store for work that gives a missing object up.
+func provingAbsence(b *Broker) object.Store {
+	if b.ownStore() {
+		return b.uploads
+	}
+	return marker.ProvingAbsence(b.uploads)
+}
+
 // checkStore finds out whether the store is the cluster's: beside the broker, if it
 // does not answer at once.
 func (b *Broker) checkStore(ctx context.Context, clusterID string) error {

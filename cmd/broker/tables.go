@@ -19,7 +19,7 @@ import (
 // openTables makes what writes the topics' tables. A reader never runs it.
 func openTables(b *Broker) {
 	bucket := b.station.Tables()
-	bucket.Store = b.uploads
+	bucket.Store = provingAbsence(b)
 	own := b.answers()
 	leaders := reader.NewLeaders(reader.Options{
 		View: b.view, Logger: slog.New(slog.DiscardHandler), // A table says when it lacks a partition's leader.
