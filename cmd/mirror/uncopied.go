@@ -93,8 +93,11 @@ func (m *mirror) checkMoved(ctx context.Context, s *survey) {
 		}
 
 		ends.Each(func(end kadm.ListedOffset) {
-			here := copied[end.Topic][end.Partition]
+			here, listed := copied[end.Topic][end.Partition]
 			err := here.Err
+			if _, asked := request[end.Topic][end.Partition]; asked && !listed {
+				err = errUnanswered
+			}
 			if first := max(here.EndOffset, starts[end.Topic][end.Partition].Offset); err == nil && first < end.Offset {
 				err = stuck(fmt.Sprintf(text, first, end.Offset-1))
 			}

@@ -75,3 +75,19 @@ func TestSettingsAreCopiedInTheTargetsTerms(t *testing.T) {
 		t.Errorf("expected %q, found %q", expected, found)
 	}
 }
+
+func TestAnOpenTopicWhoseEndIsNotToldIsNotTakenForEmpty(t *testing.T) {
+	target := faked(t, "target", kmsg.OffsetForLeaderEpoch, func(kmsg.Request) kmsg.Response { return &kmsg.OffsetForLeaderEpochResponse{} })
+	source := faked(t, "source", kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+		const latest = -1
+		offsets := []kmsg.ListOffsetsResponseTopicPartition{{}}
+		if req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == latest {
+			offsets[0].Offset = 8
+		}
+		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: offsets}}}
+	})
+
+	s := &survey{moved: []*topic{{name: "t", to: kadm.TopicDetail{Partitions: kadm.PartitionDetails{0: {}}}}}}
+	(&mirror{source: source, target: target}).checkMoved(t.Context(), s)
+	expectTrouble(t, s, errUnanswered.Error())
+}
