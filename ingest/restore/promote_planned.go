@@ -12,6 +12,8 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/ingest/txn"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 	"thermocline/wal/sleep"
 )
 
@@ -107,15 +109,26 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if p.Age() > staleCopy {
 		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", p.Age().Round(time.Minute))
 	}
+
+	// A repair can take hours. So the refusal comes before it, and is looked for again afterwards.
+	checkOthers := func() error { return checkNoOtherPromotion(ctx, p, newest, h) }
+	if err := checkOthers(); err != nil {
+		return err
+	}
 	if err := repairCopy(ctx, p); err != nil {
 		return err
 	}
-	if err := checkNotReplaced(ctx, p.Old, newest); err != nil { // by a third site
+	return checkOthers()
+}
+
+// checkNoOtherPromotion fails if a third site has replaced the old one, or is about to. own is this copy's handover, or nil.
+func checkNoOtherPromotion(ctx context.Context, p *Promotion, newest *format.Cut, own *storecopy.Handover) error {
+	if err := checkNotReplaced(ctx, p.Old, newest); err != nil {
 		return err
 	}
 
 	other, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
-	if other.Closes() && (h == nil || other.Token != h.Token) {
+	if other.Closes() && (own == nil || other.Token != own.Token) {
 		return fmt.Errorf("a planned promotion of the copy %s has begun: let it end, or run `thermocline promote --cancel` with that copy as --store", other.Store)
 	}
 	return err
@@ -123,11 +136,15 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 
 // repairCopy brings back what the copy has lost, since the last rounds trust what earlier ones have copied.
 func repairCopy(ctx context.Context, p *Promotion) error {
-	if plan, err := Look(ctx, Options{Store: p.Copy}); err == nil {
+	plan, err := Look(ctx, Options{Store: p.Copy})
+	switch {
+	case err == nil:
 		problems, err := p.Problems(ctx, plan)
 		if err != nil || len(problems) == 0 {
 			return err
 		}
+	case !damaged(err) && errors.As(err, new(*object.Error)), ctx.Err() != nil:
+		return fmt.Errorf("the copy %s: %w", p.Copy, err)
 	}
 
 	p.Say("the copy is not whole: reading it back and repairing it, while the old site still takes writes")

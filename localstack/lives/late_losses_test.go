@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"sync"
@@ -151,6 +152,31 @@ func TestAPlannedPromotionRepairsTheCopyFirst(t *testing.T) {
 		if problems := s.drillProblems(s.to.Store); len(problems) > 0 {
 			s.failf("expected a whole copy, found %v", problems)
 		}
+	})
+}
+
+// withoutSnapshots is a store that fails for a part of its objects.
+type withoutSnapshots struct{ object.Store }
+
+func (w withoutSnapshots) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	if format.LayoutOf(key).Folder == format.KindSnapshot.Folder() {
+		return 0, object.NewError("get", key, object.ErrUnavailable, nil)
+	}
+	return w.Store.GetRange(ctx, key, offset, p)
+}
+
+func TestAPlannedPromotionTakesNoOutageForDamage(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		p := s.open(withoutSnapshots{s.to.Store}, s.bucket.Store)
+		p.Say = func(text string, _ ...any) {
+			if strings.Contains(text, "not whole") {
+				s.t.Errorf("expected no word of damage, found %q", text)
+			}
+		}
+
+		_, _, err := p.Planned(s.ctx, time.Second)
+		s.expect(err, object.ErrUnavailable, "the copy")
 	})
 }
 
