@@ -13,7 +13,7 @@
 // records are exported, and its store becomes the next copy (sites_test.go).
 //
 // TestEachObjectIsMissedOrNeedless removes, truncates and outdates each object of a generated cluster in turn: in
-// a copy, after a move, and before going back (each_object_test.go).
+// a copy, after a move, and before going back (each_object_test.go). A scripted cluster has the rarer kinds (rare_objects_test.go).
 //
 // # What is real
 //

@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -8,13 +9,16 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
 	"thermocline/ingest/restore"
+	"thermocline/metadata/schema"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
+	"thermocline/tiering/schemalog"
 )
 
 // This file harms each object of a generated cluster in turn: in a copy, in the store that a cluster has moved to,
@@ -72,6 +76,7 @@ type restored struct {
 	cluster  *cluster
 	settings map[string]map[string]string
 	schemas  map[string]string
+	subjects []string
 	tables   []int64
 }
 
@@ -89,11 +94,28 @@ func (s scene) restoreFrom(b *bucket) *restored {
 	for _, key := range keysIn(b, string(format.FolderSchemaEntries)) {
 		got.schemas[key] = string(b.read(key))
 	}
+	got.subjects = s.subjectsIn(b)
 
 	if got.tables, err = s.readTables(plan, b.Store); err != nil {
 		return nil
 	}
 	return got
+}
+
+// subjectsIn returns those that a new broker finds. It prefers packs to entries.
+func (s scene) subjectsIn(b *bucket) (subjects []string) {
+	log := schemalog.New(schemalog.Options{Store: b.Store, Cluster: clusterID, ReadOnly: true, Logger: quiet})
+	ctx, cancel := context.WithCancel(s.ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	running.Go(func() { log.Run(ctx) })
+
+	s.must(log.Read(ctx, func(state *schema.State) error {
+		subjects = state.Subjects(false)
+		return nil
+	}))
+	return subjects
 }
 
 func (s scene) drillPasses(copied object.Store) bool {
@@ -159,7 +181,7 @@ func (s scene) harmEach(whole, earlier *bucket, blind blindness, try func(harmed
 			s.failf("%s is in no folder of the table", key)
 		}
 
-		if blind != "" && format.LayoutOf(key).Folder != format.Folder(blind) {
+		if blind != "" && format.LayoutOf(key).Folder != format.Folder(blind) || s.harmed != nil && !s.harmed(key) {
 			continue
 		}
 

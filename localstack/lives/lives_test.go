@@ -62,6 +62,8 @@ type life struct {
 	promotes bool
 	// skipOffsets is --skip-offsets of a recovery.
 	skipOffsets int64
+	// harmed, if set, chooses the objects that are harmed in turn.
+	harmed func(key string) bool
 	clients
 }
 
