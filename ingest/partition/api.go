@@ -46,7 +46,7 @@ type (
 	Produce struct {
 		Key   Key
 		Batch batch.Batch // read only; stamped in the payload's copy
-		Info  batch.Info
+		Info  batch.Info  // Prepare raises its MaxTimestamp if it gives the batch a later LogAppendTime
 		// NewEpoch: its transaction has an epoch of its own (KIP-890), so a producer of whom
 		// nothing is known has written nothing in it, and must begin at sequence 0.
 		NewEpoch bool
@@ -55,6 +55,9 @@ type (
 		Transaction uint64
 		// Source names the connection that it came on, or is 0.
 		Source uint64
+		// Follows tells that an earlier batch of its producer for this partition had no outcome yet when this one was
+		// proposed. That one may be refused, so this one must not pass for the first of a producer that is unknown.
+		Follows bool
 		// Unconfirmed is set by Prepare if it takes a transactional batch for a duplicate. That holds
 		// only once a quorum has confirmed the leader: a deposed one may have missed an abort.
 		Unconfirmed bool

@@ -184,7 +184,8 @@
 // partition knows nothing may begin at any sequence, since its state may have
 // expired while it was idle, or given way to others (ProducersMax). A leader that had to drop a new producer's first
 // batch remembers its sequence until it comes back, so that the second one does
-// not slip in before it. A transactional batch is a duplicate only of one in its own
+// not slip in before it. Nor does one that its connection has sent behind another without
+// an outcome (Produce.Follows). A transactional batch is a duplicate only of one in its own
 // transaction (reused_sequence.go).
 //
 // # Transactions

@@ -41,6 +41,8 @@ type part struct {
 	// runFrozen: a Freeze is in flight. What came behind it would be refused by apply, after a
 	// producer with acks=1 has had its answer.
 	runFrozen bool
+	// appendTime is the LogAppendTime of the last such batch that was prepared here.
+	appendTime int64
 }
 
 // state is the replicated part of a partition. It may be changed only through

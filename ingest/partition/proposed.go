@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"errors"
 	"fmt"
 
 	"thermocline/tiering/format"
@@ -41,6 +42,10 @@ const maxDropped = 1 << 16
 // resendMilli is how long a producer is expected to send a batch again that was dropped, or
 // whose answer was lost. Clients that will do so within seconds.
 const resendMilli = 5 * 60 * 1000
+
+// ErrOvertakes refuses a batch that would be its producer's first in a partition, although an earlier one was sent.
+// Its producer sends both again.
+var ErrOvertakes = errors.New("partition: an earlier batch of the producer has not been written")
 
 type producerKey struct {
 	ref format.PartitionRef
@@ -121,6 +126,9 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 
 	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
 	if run.free {
+		if c.Follows && pr.first != nextSequence(run.last) {
+			return shard.Prepared{Err: fmt.Errorf("sequence %d: %w", pr.first, ErrOvertakes)}, 0, true
+		}
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {
 			return shard.Prepared{Err: fmt.Errorf("sequence after a dropped batch: expected %d, found %d: %w", d.first, pr.first, ErrOutOfOrderSequence)}, 0, true
 		}

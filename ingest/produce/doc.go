@@ -15,8 +15,9 @@
 // Shards report from their own goroutines into results, the only state that is shared. The last
 // report, or the request's timeout, sends the response.
 //
-// Two things keep a producer's order when something goes wrong, both for one connection: lanes
-// queue proposals for a shard that is busy, and refusals fail the batches that follow a refused one.
+// Three things keep a producer's order when something goes wrong, all for one connection. Lanes
+// queue proposals for a shard that is busy. Refusals fail the batches that follow a refused one.
+// Those that follow one without an outcome are marked, so that the partition does not begin with them (inflight.go).
 //
 // The batches that `thermocline mirror` copies from another cluster have a validation of their
 // own (mirror.go), and share the steps from propose on.

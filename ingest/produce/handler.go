@@ -38,6 +38,7 @@ type Options struct {
 // Conn is what produce requests remember of one connection. Its zero value is ready for use.
 type Conn struct {
 	lanes    lanes
+	inFlight inFlight
 	refusals refusals
 	waits    failedWaits
 	// source is the connection's shard.Proposal.Source, or 0 before its first batch. Its reader owns it.

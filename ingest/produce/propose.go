@@ -79,6 +79,7 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
 
+		req.conn.inFlight.add(p)
 		req.conn.lanes.submit(p)
 	}
 }
@@ -160,6 +161,7 @@ func (p *proposal) done(outcomes []shard.Outcome) {
 			p.req.conn.refusals.note(p.req.results.sequence(at), err)
 		}
 	}
+	p.req.conn.inFlight.remove(p)
 
 	if !slices.ContainsFunc(outcomes, outOfOrder) && !slices.ContainsFunc(p.Commands, unconfirmed) {
 		p.report(outcomes)

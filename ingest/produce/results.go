@@ -126,6 +126,9 @@ func (r *results) complete(p *proposal, outcomes []shard.Outcome) (last bool) {
 		if appended, ok := outcomes[i].Result.(partition.ProduceResult); ok && res.err == nil {
 			res.base = appended.BaseOffset
 			res.logStart = appended.LogStart
+			if produce, ok := p.Commands[i].(*partition.Produce); ok && res.appendTime >= 0 {
+				res.appendTime = produce.Info.MaxTimestamp
+			}
 			res.err = res.checkReplicas(p.replica, kerr.NotEnoughReplicasAfterAppend)
 		}
 	}

@@ -42,6 +42,12 @@ func rewrite(b Batch, o *GateOptions, info Info, maxBytes int) (Batch, error) {
 	return out, nil
 }
 
+// SetAppendTime changes the time of a batch with LogAppendTime, in place.
+func (b Batch) SetAppendTime(unixMilli int64) {
+	b.putI64(offMaxTimestamp, unixMilli)
+	b.seal()
+}
+
 // recompress makes the same batch in another codec. The records have been
 // validated; size is how many bytes they are.
 func recompress(b Batch, target Codec, level, size, maxBytes int) (Batch, error) {

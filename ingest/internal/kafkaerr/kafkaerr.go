@@ -72,6 +72,7 @@ var table = []struct {
 	// Retriable, and clients wait before they send again.
 	{shard.ErrLogFull, kerr.NotEnoughReplicas},
 	{shard.ErrBusy, kerr.NotEnoughReplicas},
+	{partition.ErrOvertakes, kerr.NotEnoughReplicas},
 	{shard.ErrTooLarge, kerr.MessageTooLarge},
 
 	{settings.ErrInvalid, kerr.InvalidConfig},
