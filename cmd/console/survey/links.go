@@ -35,8 +35,8 @@ func (c *Cluster) judgeCommits() {
 			continue
 		}
 		c.find(Critical, "brokers", fmt.Sprintf("nothing has been committed for %s in %s, led by broker %d: writes there wait", Span(StuckAfter.Seconds()), named("shard", stuck), b.ID),
-			fmt.Sprintf("Its entries reach the disks of no majority. Check the links from broker %d to the others, and their disks: run `thermocline doctor` on their machines.%s",
-				b.ID, c.linkCauses(b.ID)))
+			fmt.Sprintf("Its entries reach the disks of no majority. Check the links from broker %d to the others, and their disks: run `thermocline doctor` on their machines. "+
+				"If consumers fill a link, give them a quota (consumer_byte_rate).%s", b.ID, c.linkCauses(b.ID)))
 	}
 }
 
