@@ -121,7 +121,7 @@ func (s *storage) position(index uint64) Position {
 	if e := s.entry(min(index, s.last())); e != nil {
 		return Position{Index: e.GetIndex(), Term: e.GetTerm(), Checksum: checksumOf(e.GetData())}
 	}
-	return Position{Index: s.trimmed, Term: s.trimmedTerm}
+	return Position{Index: s.trimmed, Term: s.trimmedTerm, Checksum: s.trimmedChecksum}
 }
 
 // contradicts tells whether the log, up to an index, cannot be the one that led to p.

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"thermocline/wal"
 )
 
@@ -253,4 +255,30 @@ func TestAForgottenTermElectsNobody(t *testing.T) {
 	g.cut = false
 	g.core.Require(forgotten)
 	c.wantNoLeader(l, f, g)
+}
+
+// An idle shard's log is trimmed to its end. Two histories may have used the same term and index there.
+func TestATrimmedLogTellsAnotherHistory(t *testing.T) {
+	history := func(checksum byte) *storage {
+		s := &storage{}
+		entry := &raftpb.Entry{Index: new(uint64(1)), Term: new(uint64(2)), Data: []byte{0, 0, 0, checksum}}
+		if err := s.append([]*raftpb.Entry{entry}, []uint32{0}); err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+
+	original := history(1)
+	original.trim(1)
+	told := original.position(1)
+
+	for checksum, diverged := range map[byte]bool{1: false, 2: true} {
+		s := history(checksum)
+		for range 2 {
+			if found := s.contradicts(told, 1); found != diverged {
+				t.Errorf("checksum %d, trimmed to %d: expected %v, found %v", checksum, s.trimmed, diverged, found)
+			}
+			s.trim(1)
+		}
+	}
 }

@@ -26,7 +26,9 @@ type storage struct {
 	conf                 *raftpb.ConfState
 	snap                 *raftpb.SnapshotMetadata // nil while there is none
 	trimmed, trimmedTerm uint64
-	entries              []*raftpb.Entry
+	// trimmedChecksum is the Position.Checksum of the entry at trimmed, or 0 if that was gone at the start.
+	trimmedChecksum uint32
+	entries         []*raftpb.Entry
 	// payloadLens are the payload sizes beside entries.
 	payloadLens []uint32
 	bytes       int64 // sum of payloadLens
@@ -167,6 +169,7 @@ func (s *storage) trim(to uint64) {
 	if err != nil {
 		return
 	}
+	s.trimmedChecksum = checksumOf(s.entry(to).GetData())
 	n := int(to - s.trimmed)
 	for _, l := range s.payloadLens[:n] {
 		s.bytes -= int64(l)
@@ -181,7 +184,7 @@ func (s *storage) trim(to uint64) {
 // highest high watermark that they carry: that was acknowledged when the entry was
 // proposed, whether or not the entry stands.
 func (s *storage) load(trimmed, trimmedTerm uint64, entries []wal.EntryMeta) (hw uint64, err error) {
-	s.trimmed, s.trimmedTerm = trimmed, trimmedTerm
+	s.trimmed, s.trimmedTerm, s.trimmedChecksum = trimmed, trimmedTerm, 0
 	s.entries, s.payloadLens, s.bytes = nil, nil, 0
 	for _, m := range entries {
 		if m.Index != s.last()+1 {

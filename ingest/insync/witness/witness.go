@@ -301,8 +301,14 @@ func (w *Witness) write(ctx context.Context, stopToken string) error {
 	}
 	next.Shards = w.poll(ctx).Committed
 	for id, was := range before.Shards {
-		if is := next.Shards[id]; cmp.Or(cmp.Compare(was.Term, is.Term), cmp.Compare(was.Index, is.Index), cmp.Compare(was.Acknowledged, is.Acknowledged)) > 0 {
+		is := next.Shards[id]
+		switch {
+		case cmp.Or(cmp.Compare(was.Term, is.Term), cmp.Compare(was.Index, is.Index), cmp.Compare(was.Acknowledged, is.Acknowledged)) > 0:
 			next.Shards[id] = was
+		case was.Term == is.Term && was.Index == is.Index && is.Checksum == 0 && was.Checksum != 0:
+			// A restart forgets the checksum of a trimmed entry. Only that tells it from another history's.
+			is.Checksum = was.Checksum
+			next.Shards[id] = is
 		}
 	}
 	return write(ctx, w.o.Store, key, next)

@@ -169,6 +169,19 @@ func TestProgressIsNeverTakenBack(t *testing.T) {
 	}
 }
 
+func TestARestartKeepsTheChecksumOfATrimmedEntry(t *testing.T) {
+	c := newCluster(t, 1, 2, 3)
+	must(t, write(t.Context(), c.store, key("c", 1), progress{Broker: 1, Shards: positions{1: {Index: 9, Term: 2, Checksum: 7}}}))
+
+	for _, step := range []struct{ end, checksum uint32 }{{9, 7}, {10, 0}} {
+		must(t, c.start(1, &directory{}, uint64(step.end)).write(t.Context(), ""))
+		stored, err := read(t.Context(), c.store, key("c", 1))
+		if must(t, err); stored.Shards[1].Checksum != step.checksum {
+			t.Errorf("at index %d: expected the checksum %d, found %+v", step.end, step.checksum, stored.Shards[1])
+		}
+	}
+}
+
 func TestNothingIsUploadedBeforeTheStoreIsRead(t *testing.T) {
 	c := newCluster(t, 1, 2, 3)
 	c.known = make(chan struct{})
