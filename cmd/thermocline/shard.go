@@ -100,13 +100,15 @@ type etcdWitness struct {
 
 // committed is embedded.Config.Committed.
 func (w *etcdWitness) committed(ctx context.Context, etcd string, removed []string) uint64 {
-	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
-	defer cancel()
 	store, err := storeurl.Open(ctx, w.c.Store(), object.Options{})
 	if err != nil {
 		return 0
 	}
 	defer func() { _ = object.Close(store) }() // it was only read
+
+	object.LoadKeys(ctx, store)
+	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
+	defer cancel()
 	if !marker.Responds(ctx, store) {
 		return 0
 	}

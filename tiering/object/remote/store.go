@@ -42,6 +42,13 @@ type Store struct {
 	dialect Dialect
 }
 
+// LoadKeys serves object.LoadKeys.
+func (s *Store) LoadKeys(ctx context.Context) {
+	if loader, ok := s.c.(interface{ LoadKeys(context.Context) }); ok {
+		loader.LoadKeys(ctx)
+	}
+}
+
 // New returns a Store.
 func New(c Config) *Store {
 	o := c.Options.WithDefaults()

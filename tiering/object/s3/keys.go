@@ -23,6 +23,9 @@ import (
 // and lets all requests to the store wait for the one renewal that is under way.
 const keysTimeout = 5 * time.Second
 
+// processStartWait is how long a broker's start waits for a credential_process. Python's take seconds on a busy machine.
+const processStartWait = 10 * time.Second
+
 // The services that the SDK may ask for keys.
 const (
 	serviceSTS       = "STS"
@@ -53,6 +56,20 @@ func withKeySource(provider aws.CredentialsProvider, logger *slog.Logger) aws.Cr
 	}
 	return &keySource{cache: cache, service: serviceOf(cache.ProviderSources()), logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 }
+
+// LoadKeys serves object.LoadKeys. Other sources than a process respond at once, or are away like a store.
+func (c *client) LoadKeys(ctx context.Context) {
+	source, ok := c.api.Options().Credentials.(*keySource)
+	if !ok || !source.runsProcess() {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, processStartWait)
+	defer cancel()
+	_, _ = source.Retrieve(ctx)
+}
+
+func (s *keySource) runsProcess() bool { return strings.Contains(s.suspects(), serviceProcess) }
 
 // serviceOf returns the service that is asked last in a chain of sources.
 func serviceOf(chain []aws.CredentialSource) string {
@@ -147,7 +164,7 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.suspects(), err)}
 	}
 
-	if errors.As(err, new(*aws.RequestCanceledError)) && strings.Contains(s.suspects(), serviceProcess) {
+	if errors.As(err, new(*aws.RequestCanceledError)) && s.runsProcess() {
 		err = fmt.Errorf("it has not responded in time, or a child of the process keeps its output open: %w", err)
 	}
 	if unresolved := s.lookups.Failure(); unresolved != nil {

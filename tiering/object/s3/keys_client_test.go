@@ -97,3 +97,18 @@ func TestNoConnectionForKeysIsKept(t *testing.T) {
 		t.Errorf("expected a request that closes its connection, found none, and %v", err)
 	}
 }
+
+func TestAStartWaitsForACredentialProcess(t *testing.T) {
+	ran := filepath.Join(t.TempDir(), "ran")
+	asProcess(t, "touch '"+ran+`'; echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"secret"}'`)
+
+	object.LoadKeys(t.Context(), object.NewCounted(openEmpty(t, time.Minute)))
+	if _, err := os.Stat(ran); err != nil {
+		t.Errorf("expected the process to have run: %v", err)
+	}
+}
+
+func TestAStartDoesNotWaitForSTS(t *testing.T) {
+	webIdentity(t, func(http.ResponseWriter, *http.Request) { t.Error("STS was asked") })
+	object.LoadKeys(t.Context(), openEmpty(t, time.Minute))
+}
