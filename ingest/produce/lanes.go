@@ -12,6 +12,9 @@ import (
 // lanes queues one connection's proposals for shards that are busy. Each such shard has a lane, so
 // that it delays neither other shards nor the connection, and no batch overtakes another. A lane
 // and its goroutine live until it is empty, even if the client has gone.
+//
+// A request's timeout does not run while it waits here. Kafka would not have read it yet, and its
+// producer would send again what is about to be written.
 type lanes struct {
 	mu      sync.Mutex
 	byShard map[backend.Replica][]*proposal
@@ -24,12 +27,18 @@ func (l *lanes) submit(p *proposal) {
 	server := p.h.o.Wire
 	ctx := p.req.wire.Context()
 
-	for {
+	for paused := false; ; paused = true {
 		l.mu.Lock()
 		lane, busy := l.byShard[p.replica]
 		if !busy && p.offer() {
 			l.mu.Unlock()
+			if paused {
+				p.req.resumeTimeout()
+			}
 			return
+		}
+		if !paused {
+			p.req.results.pause()
 		}
 
 		// The further parts of a request take no place, or one large request would block the other shards.
@@ -39,6 +48,7 @@ func (l *lanes) submit(p *proposal) {
 				l.byShard = map[backend.Replica][]*proposal{}
 			}
 			l.byShard[p.replica] = append(lane, p)
+			p.deadline = p.req.queueDeadline()
 			if !continues {
 				l.queued++
 			}
@@ -61,6 +71,7 @@ func (l *lanes) submit(p *proposal) {
 		case <-room:
 		case <-ctx.Done():
 			p.fail(ctx.Err())
+			p.req.resumeTimeout()
 			return
 		}
 	}
@@ -92,8 +103,7 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 		n++
 	}
 
-	// A request that takes several turns may wait anew for each. Without acks, any progress counts.
-	if n > 0 && n < len(lane) && (lane[n].req == lane[n-1].req || lane[n].req.msg.Acks == 0) {
+	if n > 0 && n < len(lane) {
 		lane[n].deadline = lane[n].req.queueDeadline()
 	}
 
@@ -107,6 +117,9 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 		return false
 	}
 
+	for _, p := range lane[:n] {
+		p.req.resumeTimeout()
+	}
 	l.queued -= requestsIn(lane) - requestsIn(lane[n:])
 	if l.room != nil {
 		close(l.room)

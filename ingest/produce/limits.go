@@ -22,8 +22,8 @@ const (
 	// maxQueued is how many requests of one connection may wait for busy shards, counted once for each
 	// shard. Beyond that the connection is not read, which is the back-pressure.
 	maxQueued = 8
-	// queueWait is how long a proposal waits for a busy shard, and queuePoll the pause between two tries.
-	queueWait = 5 * time.Second
+	// queueWait is how long a lane waits for a busy shard to take its next proposal, and queuePoll the pause between two tries.
+	queueWait = 15 * time.Second
 	queuePoll = time.Millisecond
 	// queueWaitWithoutAcks takes its place under acks=0, where nobody sends a refused batch again.
 	queueWaitWithoutAcks = time.Minute

@@ -25,9 +25,10 @@ type proposal struct {
 	results []int
 
 	// propose sets these.
-	h        *Handler
-	req      *request
-	deadline time.Time // for the wait for a busy shard
+	h   *Handler
+	req *request
+
+	deadline time.Time // is set when it becomes the first of its lane
 }
 
 // noResult marks a command that only prepares the next one, whose result it shares.
@@ -65,13 +66,11 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 	}
 
 	req.results.expect(len(proposals))
-	deadline := req.queueDeadline()
 
 	for i := range proposals {
 		p := &proposals[i]
 		p.h = h
 		p.req = req
-		p.deadline = deadline
 		req.wire.Hold()
 		p.Acks = p.acks()
 		p.Source = h.sourceOf(req.conn)

@@ -48,7 +48,7 @@ func (req *request) timeout(limit time.Duration) time.Duration {
 	return min(max(time.Duration(req.msg.TimeoutMillis)*time.Millisecond, 0), limit)
 }
 
-// queueDeadline is when a proposal stops waiting for a busy shard, if it begins now.
+// queueDeadline is when a proposal stops waiting for a busy shard, if it is the first of its lane from now on.
 func (req *request) queueDeadline() time.Time {
 	if req.msg.Acks == 0 {
 		return time.Now().Add(queueWaitWithoutAcks)

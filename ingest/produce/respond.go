@@ -17,7 +17,7 @@ import (
 const promptPartitions = 16
 
 // startTimeout marks the end of validation. From here on the request waits for others, and gets
-// its response after timeout_ms at the latest.
+// its response after timeout_ms at the latest, or that long after it has left the lanes.
 func (h *Handler) startTimeout(req *request) {
 	req.wire.Span.Step("validate")
 	req.wire.Waiting()
@@ -32,6 +32,9 @@ func (h *Handler) startTimeout(req *request) {
 		}
 	})
 }
+
+// resumeTimeout is called for each proposal that has left its lane.
+func (req *request) resumeTimeout() { req.results.resume(req.timeout(maxTimeout)) }
 
 // respond ends a request whose results are final. It may run on a shard's goroutine, so it does
 // not block, and leaves building any but a small, good response to the connection's writer.

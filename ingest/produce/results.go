@@ -59,6 +59,7 @@ type results struct {
 	outstanding int // the proposals without outcomes, plus one while the handler runs
 	final       bool
 	timer       *time.Timer
+	paused      int // the proposals that wait for room in their shards
 }
 
 func (r *results) set(i int, res *result) {
@@ -150,6 +151,28 @@ func (r *results) after(d time.Duration, fn func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.timer = time.AfterFunc(d, fn)
+}
+
+// pause stops the timer, until resume has been called as often.
+func (r *results) pause() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.paused++
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
+
+// resume starts the timer anew, with d.
+func (r *results) resume(d time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.paused--
+	if r.paused == 0 && r.timer != nil && !r.final {
+		r.timer.Reset(d)
+	}
 }
 
 // expire fails what is not done yet with a timeout.

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/internal/backend"
@@ -102,4 +105,60 @@ func TestABatchWithoutAcksOutwaitsOneThatIsSentAgain(t *testing.T) {
 
 	busy.Change(func() { busy.Full = false })
 	eventually(t, "the batch without acks is written", func() bool { return end(0) >= 1 })
+}
+
+// The shard takes a batch now and then, so that the last one waits for longer than its timeout.
+func TestARequestsTimeoutBeginsWhenItsShardTakesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 10 * time.Second
+		replica, conn := &takingOne{full: true}, &Conn{}
+		conn.lanes.byShard = map[backend.Replica][]*proposal{replica: nil}
+
+		expired := make(chan time.Time, 3)
+		for range cap(expired) {
+			req := &request{conn: conn, msg: &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: int32(timeout.Milliseconds())}}
+			req.results.after(timeout, func() { expired <- time.Now() })
+
+			p := &proposal{replica: replica, req: req, deadline: req.queueDeadline()}
+			p.Copied = func() { t.Fatal("a batch was refused") }
+			req.results.pause()
+			conn.lanes.byShard[replica] = append(conn.lanes.byShard[replica], p)
+		}
+
+		var taken []time.Time
+		for range cap(expired) {
+			<-time.After(timeout * 3 / 4)
+			replica.full = false
+			conn.lanes.advance(t.Context(), replica)
+			taken = append(taken, time.Now())
+		}
+
+		for i, at := range taken {
+			if after := (<-expired).Sub(at); after != timeout {
+				t.Errorf("request %d: expected it to time out %v after it was taken, found %v", i, timeout, after)
+			}
+		}
+	})
+}
+
+func TestABatchThatHasFoundNoRoomDoesNotTimeOutAsIfItMightBeWritten(t *testing.T) {
+	s, row, _ := twoShards(t)
+	busy := s.Cluster.Replicas[1]
+	busy.Change(func() { busy.Full = true })
+
+	// The second one waits behind the first for longer than its own timeout.
+	w := dial(t, s.Addr)
+	var sent []*kmsg.ProduceRequest
+	for _, timeout := range []int32{2000, 1000} {
+		req := produceRequest(9, row, 0, -1, testBatch(batch.None, "v"))
+		req.TimeoutMillis = timeout
+		w.Send(req)
+		sent = append(sent, req)
+	}
+
+	for i, req := range sent {
+		if code := firstError(w.Receive(req, int32(i+1))); code != kerr.NotEnoughReplicas.Code {
+			t.Errorf("request %d: expected NOT_ENOUGH_REPLICAS, found %v", i, kerr.ErrorForCode(code))
+		}
+	}
 }

@@ -21,6 +21,10 @@ const (
 	firstBytes = 8 << 20
 	// smallBytes is the most that a small proposal has. Those of such sources get firstBytes once more.
 	smallBytes = 64 << 10
+	// A connection may have as much in the queue as is its share of shareTicks (1 s), and shareLeast in any case.
+	// More would wait until its requests have timed out, and be written twice. It waits in its socket instead.
+	shareTicks = 20
+	shareLeast = 256 << 10
 	// passBytes is what one pass of the loop takes from the queue.
 	passBytes = 4 << 20
 	// controlCount bounds heartbeats, votes and answers; beyond it they are
@@ -51,6 +55,8 @@ type queues struct {
 	driven, added, wanted bool
 	client                fair.Queue[*Proposal]
 	system                []*Proposal
+	// takenLately is about the bytes that were taken from clients in the last shareTicks.
+	takenLately int
 	// results answer something that the core has asked for, which bounds them.
 	results     []func()
 	inputs      inputs
@@ -176,17 +182,7 @@ func (q *queues) appended(done appendDone, snapshot bool) bool {
 // room for the system's.
 func (q *queues) propose(p *Proposal) bool {
 	q.mu.Lock()
-	most := queueBytes
-	switch {
-	case q.client.Has(p.Source):
-	case p.Bytes <= smallBytes:
-		most += 2 * firstBytes
-	default:
-		most += firstBytes
-	}
-
-	// The last one may exceed the bound. If it had to fit, smaller ones would always take its place.
-	full := q.client.Len() >= queueCount || q.client.Bytes() >= most
+	full := q.client.Len() >= queueCount || !q.hasRoom(p)
 	if p.Class == ClassSystem {
 		full = len(q.system) >= queueCount
 	}
@@ -199,6 +195,26 @@ func (q *queues) propose(p *Proposal) bool {
 		q.client.Push(p.Source, p.Bytes, p)
 	}
 	return q.unlock(true)
+}
+
+// hasRoom tells whether a client's proposal may wait. It may exceed the bounds: if it had to fit, smaller ones would always take its place.
+func (q *queues) hasRoom(p *Proposal) bool {
+	waiting := q.client.Bytes()
+	switch {
+	case q.client.Has(p.Source):
+		share := max(shareLeast, q.takenLately/q.client.Flows())
+		return waiting < queueBytes && (p.Source == 0 || q.client.FlowBytes(p.Source) < share)
+	case p.Bytes <= smallBytes:
+		return waiting < queueBytes+2*firstBytes
+	}
+	return waiting < queueBytes+firstBytes
+}
+
+// tick lets the bytes that were taken earlier count less.
+func (q *queues) tick() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.takenLately -= q.takenLately / shareTicks
 }
 
 // receive adds a message. A MsgApp waits for room, anything else never does; false
@@ -274,6 +290,7 @@ func (q *queues) proposals(batch []*Proposal, a *admission, room int) []*Proposa
 		}
 		room -= bytes
 		a.allow -= bytes
+		q.takenLately += bytes
 	}
 	return batch
 }

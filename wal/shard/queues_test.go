@@ -107,6 +107,7 @@ func TestSystemProposalsFindRoom(t *testing.T) {
 func TestAQuietSourceFindsRoomForAnyUsualBatch(t *testing.T) {
 	for _, busy := range []int{16 << 10, 128 << 10, 1 << 20} {
 		q := newQueues()
+		q.takenLately = queueBytes
 		for q.propose(&Proposal{Source: 1, Bytes: busy}) {
 		}
 
@@ -146,5 +147,52 @@ func TestAProposalThatWaitsIsCountedOnce(t *testing.T) {
 	}
 	if counted := a.stats.QueueFull.Load(); counted != 2 {
 		t.Errorf("expected 2 proposals to be counted, found %d", counted)
+	}
+}
+
+// Nine connections send all that they can, on links of several speeds.
+func TestAConnectionsBacklogIsBoundedInTime(t *testing.T) {
+	const sources, batchBytes, ticksPerSecond = 9, 32 << 10, int(time.Second / DefaultTick)
+
+	for _, perSecond := range []int{2 << 20, 10 << 20} {
+		q := newQueues()
+		queuedAt := map[*Proposal]int{}
+		longest := 0
+
+		for tick := range 60 * ticksPerSecond {
+			for source := range uint64(sources) {
+				for p := new(Proposal); ; p = new(Proposal) {
+					if p.Source, p.Bytes = source+1, batchBytes; !q.propose(p) {
+						break
+					}
+					queuedAt[p] = tick
+				}
+			}
+
+			for _, p := range q.proposals(nil, &admission{allow: queueBytes}, perSecond/ticksPerSecond) {
+				longest = max(longest, tick-queuedAt[p])
+			}
+			q.tick()
+		}
+
+		if longest > 2*ticksPerSecond {
+			t.Errorf("at %d bytes a second: expected a wait of 2 s at most, found %d ticks", perSecond, longest)
+		}
+	}
+}
+
+func TestAFastConnectionMayFillTheQueue(t *testing.T) {
+	q := newQueues()
+	for range 8 {
+		for q.propose(&Proposal{Source: 1, Bytes: 64 << 10}) {
+		}
+		q.proposals(nil, &admission{allow: queueBytes}, queueBytes)
+		q.tick()
+	}
+
+	for q.propose(&Proposal{Source: 1, Bytes: 64 << 10}) {
+	}
+	if waiting := q.client.Bytes(); waiting != queueBytes {
+		t.Errorf("expected room for %d bytes, found %d", queueBytes, waiting)
 	}
 }

@@ -254,6 +254,7 @@ func (r *Runner) measure() {
 	r.core.SetLoad(load)
 	volumesFull := r.core.room.tooManyFull(r.core.members.conf.GetLearners())
 	r.admission.tick(int(r.core.room.worst()), volumesFull, len(r.core.proposals.applied)+len(r.core.proposals.repeats))
+	r.queues.tick()
 	r.outlet.tick()
 	r.Follower.fellBehind.Store(r.core.links.fellBehind())
 }

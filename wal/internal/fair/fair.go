@@ -18,8 +18,15 @@ type Queue[T any] struct {
 
 	// now is the virtual time: the bytes that a flow would have sent that had always been busy.
 	now uint64
-	// ends has the end of the last item of each flow that has one waiting.
-	ends map[uint64]uint64
+	// flows are those that have an item waiting.
+	flows map[uint64]backlog
+}
+
+// backlog is what waits of one flow.
+type backlog struct {
+	bytes int
+	// end is that of its last item.
+	end uint64
 }
 
 type item[T any] struct {
@@ -37,7 +44,13 @@ func (q *Queue[T]) Len() int { return len(q.items) - q.head }
 func (q *Queue[T]) Bytes() int { return q.bytes }
 
 // Has tells whether an item of a flow waits.
-func (q *Queue[T]) Has(flow uint64) bool { return q.ends[flow] != 0 }
+func (q *Queue[T]) Has(flow uint64) bool { return q.flows[flow].end != 0 }
+
+// Flows is the number of those that have an item waiting.
+func (q *Queue[T]) Flows() int { return len(q.flows) }
+
+// FlowBytes is all that waits of a flow.
+func (q *Queue[T]) FlowBytes(flow uint64) int { return q.flows[flow].bytes }
 
 // ContainsFunc tells whether an item waits for which f is true.
 func (q *Queue[T]) ContainsFunc(f func(T) bool) bool {
@@ -46,11 +59,12 @@ func (q *Queue[T]) ContainsFunc(f func(T) bool) bool {
 
 // Push adds an item behind the others of its flow.
 func (q *Queue[T]) Push(flow uint64, bytes int, value T) {
-	if q.ends == nil {
-		q.ends = map[uint64]uint64{}
+	if q.flows == nil {
+		q.flows = map[uint64]backlog{}
 	}
-	end := max(q.now, q.ends[flow]) + uint64(max(bytes, 1))
-	q.ends[flow] = end
+	before := q.flows[flow]
+	end := max(q.now, before.end) + uint64(max(bytes, 1))
+	q.flows[flow] = backlog{bytes: before.bytes + bytes, end: end}
 
 	waiting := q.items[q.head:]
 	at := sort.Search(len(waiting), func(i int) bool { return waiting[i].end > end })
@@ -59,10 +73,7 @@ func (q *Queue[T]) Push(flow uint64, bytes int, value T) {
 }
 
 // NextFlowBytes is all that waits of the flow whose turn it is. The queue must not be empty.
-func (q *Queue[T]) NextFlowBytes() int {
-	next := q.items[q.head]
-	return next.bytes + int(q.ends[next.flow]-next.end)
-}
+func (q *Queue[T]) NextFlowBytes() int { return q.FlowBytes(q.items[q.head].flow) }
 
 // Pop removes the item whose turn it is. The queue must not be empty.
 func (q *Queue[T]) Pop() (value T, bytes int) {
@@ -72,10 +83,13 @@ func (q *Queue[T]) Pop() (value T, bytes int) {
 	q.bytes -= next.bytes
 
 	// Time passes with every item, so a large one cannot be overtaken by small ones for ever.
-	share := uint64(next.bytes/len(q.ends) + 1)
+	share := uint64(next.bytes/len(q.flows) + 1)
 	q.now = min(q.now+share, next.end)
-	if q.ends[next.flow] == next.end {
-		delete(q.ends, next.flow)
+
+	if left := q.flows[next.flow]; left.end == next.end {
+		delete(q.flows, next.flow)
+	} else {
+		q.flows[next.flow] = backlog{bytes: left.bytes - next.bytes, end: left.end}
 	}
 
 	if q.head >= q.Len() {

@@ -15,6 +15,7 @@ func TestEachFlowKeepsItsOrder(t *testing.T) {
 		var q Queue[numbered]
 		var pushed, popped [5]int
 		bytes := 0
+		ofFlow := map[int]int{}
 
 		for step := 0; step < 2000 || q.Len() > 0; step++ {
 			if step < 2000 && (q.Len() == 0 || random.IntN(100) < 52) {
@@ -23,6 +24,7 @@ func TestEachFlowKeepsItsOrder(t *testing.T) {
 				q.Push(uint64(flow), size, numbered{flow, pushed[flow], size})
 				pushed[flow]++
 				bytes += size
+				ofFlow[flow] += size
 				continue
 			}
 
@@ -32,12 +34,13 @@ func TestEachFlowKeepsItsOrder(t *testing.T) {
 			}
 			popped[it.flow]++
 			bytes -= size
-			if q.Bytes() != bytes || q.Has(uint64(it.flow)) != (popped[it.flow] < pushed[it.flow]) {
+			ofFlow[it.flow] -= size
+			if q.Bytes() != bytes || q.FlowBytes(uint64(it.flow)) != ofFlow[it.flow] || q.Has(uint64(it.flow)) != (popped[it.flow] < pushed[it.flow]) {
 				t.Fatalf("seed %d: the queue's counts are wrong after step %d", seed, step)
 			}
 		}
-		if popped != pushed || len(q.ends) > 0 {
-			t.Fatalf("seed %d: pushed %v, popped %v, flows left %v", seed, pushed, popped, q.ends)
+		if popped != pushed || len(q.flows) > 0 {
+			t.Fatalf("seed %d: pushed %v, popped %v, flows left %v", seed, pushed, popped, q.flows)
 		}
 	}
 }
