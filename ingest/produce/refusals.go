@@ -91,6 +91,10 @@ func (r *refusal) holdsBack(s sequence, state *partition.Set, k partition.Key) e
 	case r.transactional && p.TxnStart < 0 && !before(r.last+1, s.number):
 		// s may have been in flight behind it. The partition's batch is then of an aborted transaction.
 		return fmt.Errorf("%w: sequence %d of producer %d: %w", errNotSentAgain, r.number, r.producer, r.err)
+	case before(p.LastSequence+1, s.number):
+		// The refused batch was a retry of a written one, and those behind it are still missing.
+		// The partition would call s out of order, after which librdkafka writes again under a new epoch.
+		return r.errorFor(s)
 	}
 	return nil
 }

@@ -96,8 +96,14 @@ func TestAnAbortedBatchDoesNotPassForARefusedOne(t *testing.T) {
 			var r refusals
 			r.note(order[0], kerr.NotEnoughReplicas)
 			r.note(order[1], kerr.NotEnoughReplicas)
-			if err := r.check(later, replica.State(), k); !errors.Is(err, step.expected) {
-				t.Errorf("after %+v, behind two refusals: expected %v, found %v", step.command, step.expected, err)
+
+			// The partition has the first of the two at most.
+			expected := step.expected
+			if _, written := step.command.(*partition.Produce); written {
+				expected = kerr.NotEnoughReplicas
+			}
+			if err := r.check(later, replica.State(), k); !errors.Is(err, expected) {
+				t.Errorf("after %+v, behind two refusals: expected %v, found %v", step.command, expected, err)
 			}
 		}
 
@@ -203,4 +209,30 @@ func TestAnOldRefusalClosesTheConnectionBehindAnotherError(t *testing.T) {
 		t.Fatal("expected the connection to be closed, found a response")
 	}
 	wiretest.ClosedByPeer(t, w.Conn)
+}
+
+func TestARefusedRetryHoldsBackWhatFollowsAGap(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+	row := s.Cluster.AddTopic("strict", 1, map[string]string{"min.insync.replicas": "3"})
+	w := dial(t, s.Addr)
+
+	for i, step := range []struct {
+		outOfSync int32
+		sequence  int32
+		expected  *kerr.Error
+	}{
+		{0, 0, nil},
+		{1, 0, kerr.NotEnoughReplicas},
+		{1, 1, kerr.NotEnoughReplicas},
+		{0, 2, kerr.NotEnoughReplicas},
+		{0, 0, nil},
+		{0, 1, nil},
+		{0, 2, nil},
+		{0, 4, kerr.OutOfOrderSequenceNumber},
+	} {
+		s.Cluster.Replicas[1].OutOfSync.Store(step.outOfSync)
+		if _, err := writeSequence(w, row, 0, step.sequence, 60_000); err != step.expected {
+			t.Fatalf("step %d, sequence %d: expected %v, found %v", i, step.sequence, step.expected, err)
+		}
+	}
 }
