@@ -35,7 +35,7 @@ const (
 	serviceProcess   = "the credential_process"
 )
 
-// keySource is the SDK's source of keys, with errors that name it. It renews keys of STS, of a container and of a process
+// keySource is the SDK's source of keys, with errors that name it. It renews keys
 // when half of their time is over, so that the service may be away for the other half without any effect.
 type keySource struct {
 	cache   *aws.CredentialsCache
@@ -113,9 +113,9 @@ func (s *keySource) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	return keys, nil
 }
 
-func (s *keySource) renewsEarly() bool {
-	return s.service == serviceSTS || s.service == serviceContainer || s.service == serviceProcess
-}
+// renewsEarly leaves out IAM Identity Center, whose keys end with a person's session. It includes the instance:
+// if that fails to renew keys at their end, the SDK goes on with them for up to 15 minutes without asking again.
+func (s *keySource) renewsEarly() bool { return s.service != "" && s.service != serviceSSO }
 
 // renew asks for keys while the present ones are still valid. It ends by the service's deadline.
 func (s *keySource) renew(ctx context.Context, expires time.Time) {

@@ -21,7 +21,7 @@ func keysForAnHour() aws.Credentials {
 
 // A request to the store is mostly over before STS responds.
 func TestARenewalOutlivesTheRequestThatBeganIt(t *testing.T) {
-	for _, service := range []string{serviceSTS, serviceContainer, serviceProcess} {
+	for _, service := range []string{serviceSTS, serviceContainer, serviceProcess, serviceInstance} {
 		t.Run(service, func(t *testing.T) { testEarlyRenewal(t, service) })
 	}
 }
