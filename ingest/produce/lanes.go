@@ -7,6 +7,7 @@ import (
 
 	"thermocline/ingest/internal/backend"
 	"thermocline/wal/shard"
+	"thermocline/wal/sleep"
 )
 
 // lanes queues one connection's proposals for shards that are busy. Each such shard has a lane, so
@@ -79,21 +80,24 @@ func (l *lanes) submit(p *proposal) {
 
 // drain offers a lane's proposals until it is empty. ctx ends when the server cuts its connections.
 func (l *lanes) drain(ctx context.Context, r backend.Replica) {
-	tick := time.NewTicker(queuePoll)
-	defer tick.Stop()
-
-	for !l.advance(ctx, r) {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+	backoff := sleep.Backoff{Min: queuePoll, Max: queuePollMax}
+	for tries := 0; ; tries++ {
+		taken, empty := l.advance(ctx, r)
+		if empty {
+			return
 		}
+
+		if taken > 0 {
+			tries = 0
+		}
+		sleep.For(ctx, backoff.Pause(tries))
 	}
 }
 
 // advance offers a lane's proposals in order, as far as the shard takes them. When the first one
 // has timed out, those behind it fail with it, or they would overtake it. They fail under the lock,
 // so that the next batch finds either the lane or their refusals.
-func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
+func (l *lanes) advance(ctx context.Context, r backend.Replica) (taken int, empty bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -114,7 +118,7 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 	}
 
 	if n == 0 {
-		return false
+		return 0, false
 	}
 
 	for _, p := range lane[:n] {
@@ -128,10 +132,10 @@ func (l *lanes) advance(ctx context.Context, r backend.Replica) (empty bool) {
 
 	if n == len(lane) {
 		delete(l.byShard, r)
-		return true
+		return n, true
 	}
 	l.byShard[r] = lane[n:]
-	return false
+	return n, false
 }
 
 // requestsIn counts the requests whose proposals are in a lane.

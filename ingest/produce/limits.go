@@ -22,9 +22,11 @@ const (
 	// maxQueued is how many requests of one connection may wait for busy shards, counted once for each
 	// shard. Beyond that the connection is not read, which is the back-pressure.
 	maxQueued = 8
-	// queueWait is how long a lane waits for a busy shard to take its next proposal, and queuePoll the pause between two tries.
+	// queueWait is how long a lane waits for a busy shard to take its next proposal, and queuePoll the first pause between two tries.
 	queueWait = 15 * time.Second
 	queuePoll = time.Millisecond
+	// queuePollMax is the longest pause. On a full link every busy connection has a lane, and the shard still has its earlier batches.
+	queuePollMax = 32 * time.Millisecond
 	// queueWaitWithoutAcks takes its place under acks=0, where nobody sends a refused batch again.
 	queueWaitWithoutAcks = time.Minute
 	// maxRefusals is how many producers with a refused batch a connection remembers.

@@ -132,7 +132,7 @@ type Proposal struct {
 	// goroutine; it must not block. Outcomes belong to the callee.
 	Done func(outcomes []Outcome)
 
-	// foundBusy is set once ErrBusy has been counted, since callers try again every millisecond.
+	// foundBusy is set once ErrBusy has been counted, since callers try again and again.
 	foundBusy bool
 }
 
