@@ -46,7 +46,7 @@ type (
 	Produce struct {
 		Key   Key
 		Batch batch.Batch // read only; stamped in the payload's copy
-		Info  batch.Info  // Prepare raises its MaxTimestamp if it gives the batch a later LogAppendTime
+		Info  batch.Info  // with LogAppendTime, Prepare sets its MaxTimestamp to the time that the log has
 		// NewEpoch: its transaction has an epoch of its own (KIP-890), so a producer of whom
 		// nothing is known has written nothing in it, and must begin at sequence 0.
 		NewEpoch bool

@@ -153,21 +153,11 @@ func (s *stateMachine) prepareProduce(c *Produce, term, ticket uint64, payload [
 	pr.result = result
 	payload = appendBatch(payload, itemProduce, p.state.ref, c.Batch, pr.base, result.Epoch)
 	if c.Batch.TimestampType() == batch.LogAppendTime {
-		c.Info.MaxTimestamp = p.orderAppendTime(payload[len(payload)-len(c.Batch):], s.proposed.now)
+		pr.appendTime = p.orderAppendTime(payload[len(payload)-len(c.Batch):], s.proposed.now)
+		c.Info.MaxTimestamp = pr.appendTime
 	}
 	s.proposed.pushBatch(&pr, &run, pr.base+int64(c.Batch.LastOffsetDelta())+1)
 	return payload, shard.Prepared{Result: pr.result}
-}
-
-// orderAppendTime gives a batch the present time if it has waited for its turn, and later ones have passed it.
-// It returns the batch's time.
-func (p *part) orderAppendTime(b batch.Batch, now int64) int64 {
-	if b.MaxTimestamp() < min(p.appendTime, now) {
-		b.SetAppendTime(now)
-	}
-
-	p.appendTime = b.MaxTimestamp()
-	return p.appendTime
 }
 
 // writable returns the partition that is to get a batch.

@@ -63,6 +63,7 @@ type proposal struct {
 	producer    producerKey
 	epoch       int16
 	first, last int32
+	appendTime  int64  // of a batch with LogAppendTime
 	slot        uint32 // of coordinator writes
 	// previous is 1 + the position of the same producer's proposal before; it
 	// may have left the queue.
@@ -144,12 +145,14 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 	if q := r.find(run, func(q *proposal) bool {
 		return q.kind == itemProduce && q.epoch == pr.epoch && q.first == pr.first && q.last == pr.last
 	}); q != nil && q.base >= since {
+		c.repeatsAt(q.appendTime)
 		return shard.Prepared{SameAs: q.ticket, Result: q.result}, 0, true
 	}
 	// A newer epoch in flight fences the older one's duplicates too, as it will
 	// once it is applied.
 	if applied != nil && run.epoch == pr.epoch {
 		if base, ok := applied.find(pr.epoch, pr.first, pr.last); ok && base >= since {
+			c.repeatsAt(p.appendTimeOf(base, applied))
 			return shard.Prepared{Final: true}, base, true
 		}
 	}

@@ -114,3 +114,22 @@ func TestAppendTimesFollowTheOrderOfTheLog(t *testing.T) {
 		t.Errorf("expected 2 records, found %d", view.LogEnd)
 	}
 }
+
+func TestADuplicateGetsTheAppendTimeOfItsOriginal(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+	row := s.Cluster.AddTopic("t", 1, map[string]string{"message.timestamp.type": "LogAppendTime"})
+	w := dial(t, s.Addr)
+
+	var times []int64
+	for _, sequence := range []int32{0, 1, 0} {
+		got := produced(w, ingesttest.SequenceRequest(row, 0, sequence, 60_000))
+		times = append(times, got.LogAppendTime)
+
+		after := time.Now().UnixMilli()
+		eventually(t, "the clock has moved", func() bool { return time.Now().UnixMilli() > after })
+	}
+
+	if times[2] != times[0] || times[1] <= times[0] {
+		t.Errorf("expected the third time to be the first, and the second a later one, found %v", times)
+	}
+}
