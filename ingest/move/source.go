@@ -49,6 +49,7 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 	for _, row := range c.Moves {
 		busy[row.From], busy[row.To] = true, true
 	}
+	targets = reliefFirst(targets, c.Shards, m.View.Topics(), m.resting)
 	targets = slices.DeleteFunc(targets, func(id metadata.ShardID) bool {
 		// A restore looks for the segments of the shards that its cut knows.
 		return busy[id] || m.rests(id) || c.Shard(id) == nil || m.View.Cuts().Revision < c.Shard(id).Revision
