@@ -1,6 +1,7 @@
 package marker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,19 @@ func (s provingAbsence) Head(ctx context.Context, key string) (object.Info, erro
 	return info, s.prove(ctx, "head", key, err)
 }
 
+// List implements object.Store. A folder that seems empty needs the same proof: a table would else begin anew.
+func (s provingAbsence) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	empty := after == ""
+	err := s.Store.List(ctx, prefix, after, func(i object.Info) bool {
+		empty = false
+		return fn(i)
+	})
+	if err != nil || !empty {
+		return err
+	}
+	return s.checkMarker(ctx, "list", prefix)
+}
+
 // Unwrap implements object.Wrapper.
 func (s provingAbsence) Unwrap() object.Store { return s.Store }
 
@@ -35,11 +49,15 @@ func (s provingAbsence) prove(ctx context.Context, op, key string, err error) er
 	if !errors.Is(err, object.ErrNotFound) {
 		return err
 	}
+	return cmp.Or(s.checkMarker(ctx, op, key), err)
+}
 
+// checkMarker returns an outage of op, unless the marker is there.
+func (s provingAbsence) checkMarker(ctx context.Context, op, key string) error {
 	_, why := s.Store.Head(ctx, format.MarkerKey)
 	switch {
 	case why == nil, errors.Is(why, object.ErrCorrupt):
-		return err
+		return nil
 	case errors.Is(why, object.ErrNotFound):
 		why = fmt.Errorf("the store lacks %s too, so it may not show its objects. If only that one is gone, `thermocline scrub` says how to put it back", format.MarkerKey)
 	}
