@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"errors"
 	"fmt"
 
 	"thermocline/tiering/format"
@@ -27,6 +26,8 @@ type proposed struct {
 	// sequences say as much; for a new producer nothing else would keep its
 	// second batch from being taken before its first comes back.
 	dropped map[producerKey]droppedBatch
+	// doubted holds the sequence that an unknown producer must send again (first_batch.go).
+	doubted map[producerKey]int32
 	// reused holds the transactions whose first batch had a sequence of an earlier one.
 	reused reuses
 	// slots holds the coordinator slots that have writes in flight.
@@ -42,10 +43,6 @@ const maxDropped = 1 << 16
 // resendMilli is how long a producer is expected to send a batch again that was dropped, or
 // whose answer was lost. Clients that will do so within seconds.
 const resendMilli = 5 * 60 * 1000
-
-// ErrOvertakes refuses a batch that would be its producer's first in a partition, although an earlier one was sent.
-// Its producer sends both again.
-var ErrOvertakes = errors.New("partition: an earlier batch of the producer has not been written")
 
 type producerKey struct {
 	ref format.PartitionRef
@@ -127,7 +124,7 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 
 	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
 	if run.free {
-		if c.Follows && pr.first != nextSequence(run.last) {
+		if pr.first != nextSequence(run.last) && (c.Follows || r.doubts(p, pr)) {
 			return shard.Prepared{Err: fmt.Errorf("sequence %d: %w", pr.first, ErrOvertakes)}, 0, true
 		}
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {
@@ -187,6 +184,7 @@ func (r *proposed) pushBatch(pr *proposal, run *runningProducer, end int64) {
 	}
 	if pr.kind == itemProduce {
 		delete(r.dropped, pr.producer)
+		delete(r.doubted, pr.producer)
 		run.epoch, run.last, run.free = pr.epoch, pr.last, false
 	}
 	r.pushOf(pr, run)

@@ -133,3 +133,48 @@ func TestADuplicateGetsTheAppendTimeOfItsOriginal(t *testing.T) {
 		t.Errorf("expected the third time to be the first, and the second a later one, found %v", times)
 	}
 }
+
+// Batch 1 is validated, and its request then waits for room in the lanes. Batch 0 is refused meanwhile, and sent again.
+func TestNoBatchOvertakesBehindFullLanes(t *testing.T) {
+	s, row, _ := twoShards(t)
+	own, other := s.Cluster.Replicas[1], s.Cluster.Replicas[2]
+	w := dial(t, s.Addr)
+	plain := func(p int32) *kmsg.ProduceRequest {
+		req := produceRequest(9, row, p, -1, testBatch(batch.None, "v"))
+		req.TimeoutMillis = 60_000
+		return req
+	}
+	numbered := func(n int32) *kmsg.ProduceRequest { return ingesttest.SequenceRequest(row, 0, n, 60_000) }
+
+	sent := []*kmsg.ProduceRequest{numbered(0)}
+	send := func(req *kmsg.ProduceRequest) {
+		sent = append(sent, req)
+		w.Send(req)
+	}
+	first := queueUp(t, own, w, sent)[0]
+	own.Change(func() { own.Stall, own.Full = false, true })
+	other.Change(func() { other.Full = true })
+
+	for range maxQueued / 2 {
+		send(with(plain(1), plain(0)))
+	}
+	send(with(plain(1), numbered(1)))
+	_, l := waitsFor(t, s)
+	eventually(t, "the reader waits for room", func() bool { l.mu.Lock(); defer l.mu.Unlock(); return l.room != nil })
+
+	first.Refuse(partition.ErrMoving)
+	validated := s.handler.Stats().Batches
+	send(numbered(0))
+	other.Change(func() { other.Full = false })
+	eventually(t, "the retry is validated", func() bool { return s.handler.Stats().Batches > validated })
+	own.Change(func() { own.Full = false })
+
+	var codes []int16
+	for i, req := range sent {
+		topics := w.Receive(req, int32(i+1)).(*kmsg.ProduceResponse).Topics
+		codes = append(codes, topics[len(topics)-1].Partitions[0].ErrorCode)
+	}
+	if second, retry := codes[len(codes)-2], codes[len(codes)-1]; second == 0 || retry != 0 {
+		t.Errorf("expected batch 1 to be refused and batch 0 written, found the errors %d and %d", second, retry)
+	}
+}

@@ -78,7 +78,12 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
 
+		// An earlier batch that is not counted has its refusal noted. A retry may end that while p waits in a lane.
 		req.conn.inFlight.add(p)
+		if err := p.checkOrder(); err != nil {
+			p.fail(err)
+			continue
+		}
 		req.conn.lanes.submit(p)
 	}
 }

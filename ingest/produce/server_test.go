@@ -27,6 +27,7 @@ var (
 type testServer struct {
 	*ingesttest.Server
 	coordinator coordinator
+	handler     *Handler
 
 	mu    sync.Mutex
 	conns []*Conn
@@ -43,6 +44,7 @@ func startServer(t *testing.T, cluster *ingesttest.Cluster) *testServer {
 		Transactions:    &s.coordinator,
 		MaxUncompressed: 128 << 20, Now: time.Now,
 	})
+	s.handler = h
 	s.Start(t, h.API(), nil)
 	return s
 }
