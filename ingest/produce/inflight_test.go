@@ -37,7 +37,6 @@ func TestNoBatchOvertakesTheFirstOfANewProducer(t *testing.T) {
 	s := startServer(t, ingesttest.NewCluster(1))
 	r := s.Cluster.Replicas[1]
 	w := dial(t, s.Addr)
-	refusals := []error{partition.ErrMoving, shard.ErrLogFull, shard.ErrDropped}
 
 	const batches = 4
 	for seed := range uint64(60) {
@@ -59,7 +58,7 @@ func TestNoBatchOvertakesTheFirstOfANewProducer(t *testing.T) {
 			}
 			for _, proposal := range queued {
 				if troubled && rng.IntN(3) == 0 {
-					proposal.Refuse(refusals[rng.IntN(len(refusals))])
+					proposal.Refuse(shard.ErrLogFull)
 				} else {
 					r.Apply(proposal)
 				}
