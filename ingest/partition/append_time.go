@@ -17,12 +17,12 @@ func (p *part) orderAppendTime(b batch.Batch, now int64) int64 {
 
 // appendTimeOf returns the time of a producer's batch at an offset. Once that is uploaded, only
 // the time of the producer's newest entry is known here.
-func (p *part) appendTimeOf(base int64, pr *producer) int64 {
+func (a *applied) appendTimeOf(p *part, base, producerID int64) int64 {
 	t := &p.state.tail
 	if i := t.findOffset(base); i < t.rows && t.at(i).First == base {
 		return t.at(i).MaxTimestamp
 	}
-	return pr.lastTime
+	return a.clock.shown(p.producer(producerID).lastTime)
 }
 
 // repeatsAt gives a duplicate the time of its original, for its response.

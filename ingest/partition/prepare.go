@@ -140,6 +140,7 @@ func (s *stateMachine) prepareProduce(c *Produce, term, ticket uint64, payload [
 			}
 			if prep.Final {
 				prep.Result = p.state.produced(base, s.applied.term)
+				c.repeatsAt(s.applied.appendTimeOf(p, base, pr.producer.id))
 			}
 			return payload, prep
 		}

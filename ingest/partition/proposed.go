@@ -149,7 +149,6 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 	// once it is applied.
 	if applied != nil && run.epoch == pr.epoch {
 		if base, ok := applied.find(pr.epoch, pr.first, pr.last); ok && base >= since {
-			c.repeatsAt(p.appendTimeOf(base, applied))
 			return shard.Prepared{Final: true}, base, true
 		}
 	}
