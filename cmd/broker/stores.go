@@ -16,6 +16,7 @@ import (
 	"thermocline/ingest/survivor"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/remote"
 	"thermocline/tiering/object/storeurl"
 	"thermocline/wal/sleep"
 )
@@ -91,7 +92,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	}
 	if datadir.TookPart(c.DataDir) {
 		s.failure.Store(new(fmt.Errorf("the self-check has not run yet: %w", object.ErrUnavailable)))
-		object.LoadKeys(ctx, uploads)
+		remote.LoadKeys(ctx, uploads)
 		if !marker.Responds(ctx, uploads) { // while the embedded etcd waits for the same
 			s.silentAt = time.Now()
 		}

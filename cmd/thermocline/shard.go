@@ -21,6 +21,7 @@ import (
 	etcdstore "thermocline/metadata/etcd"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/remote"
 	"thermocline/tiering/object/storeurl"
 )
 
@@ -106,7 +107,7 @@ func (w *etcdWitness) committed(ctx context.Context, etcd string, removed []stri
 	}
 	defer func() { _ = object.Close(store) }() // it was only read
 
-	object.LoadKeys(ctx, store)
+	remote.LoadKeys(ctx, store)
 	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
 	defer cancel()
 	if !marker.Responds(ctx, store) {

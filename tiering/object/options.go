@@ -79,14 +79,6 @@ type Clock interface {
 	Time() (time.Time, bool)
 }
 
-// LoadKeys waits a bounded time for a store's keys, if a program on this machine gives them. It is for those who
-// allow the store only a moment to respond. Whatever fails here is left for the next request to report.
-func LoadKeys(ctx context.Context, s Store) {
-	if loader, ok := As[interface{ LoadKeys(context.Context) }](s); ok {
-		loader.LoadKeys(ctx)
-	}
-}
-
 // Adaptive is what adapters offer beyond Store that find out what their store can do.
 type Adaptive interface {
 	// Fallbacks says, a sentence each, what the store was found to lack so far, and what is done instead.

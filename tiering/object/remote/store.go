@@ -42,8 +42,14 @@ type Store struct {
 	dialect Dialect
 }
 
-// LoadKeys serves object.LoadKeys.
-func (s *Store) LoadKeys(ctx context.Context) {
+// LoadKeys waits a bounded time for a store's keys, if a program on this machine gives them. It is for those who
+// allow the store only a moment to respond. Whatever fails here is left for the next request to report.
+func LoadKeys(ctx context.Context, store object.Store) {
+	s, isRemote := object.As[*Store](store)
+	if !isRemote {
+		return
+	}
+
 	if loader, ok := s.c.(interface{ LoadKeys(context.Context) }); ok {
 		loader.LoadKeys(ctx)
 	}

@@ -57,7 +57,7 @@ func withKeySource(provider aws.CredentialsProvider, logger *slog.Logger) aws.Cr
 	return &keySource{cache: cache, service: serviceOf(cache.ProviderSources()), logger: cmp.Or(logger, slog.New(slog.DiscardHandler))}
 }
 
-// LoadKeys serves object.LoadKeys. Other sources than a process respond at once, or are away like a store.
+// LoadKeys serves remote.LoadKeys. Other sources than a process respond at once, or are away like a store.
 func (c *client) LoadKeys(ctx context.Context) {
 	source, ok := c.api.Options().Credentials.(*keySource)
 	if !ok || !source.runsProcess() {

@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/remote"
 )
 
 func TestARequestToTheContainersEndpointIsGivenUp(t *testing.T) {
@@ -102,7 +103,7 @@ func TestAStartWaitsForACredentialProcess(t *testing.T) {
 	ran := filepath.Join(t.TempDir(), "ran")
 	asProcess(t, "touch '"+ran+`'; echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"secret"}'`)
 
-	object.LoadKeys(t.Context(), object.NewCounted(openEmpty(t, time.Minute)))
+	remote.LoadKeys(t.Context(), object.NewCounted(openEmpty(t, time.Minute)))
 	if _, err := os.Stat(ran); err != nil {
 		t.Errorf("expected the process to have run: %v", err)
 	}
@@ -110,5 +111,5 @@ func TestAStartWaitsForACredentialProcess(t *testing.T) {
 
 func TestAStartDoesNotWaitForSTS(t *testing.T) {
 	webIdentity(t, func(http.ResponseWriter, *http.Request) { t.Error("STS was asked") })
-	object.LoadKeys(t.Context(), openEmpty(t, time.Minute))
+	remote.LoadKeys(t.Context(), openEmpty(t, time.Minute))
 }
