@@ -16,6 +16,7 @@ import (
 // queue, or the queue was lost. It belongs to the shard's goroutine.
 type proposed struct {
 	term      uint64
+	termBegan int64 // the time of its first Prepare, unix ms
 	now       int64 // of the last Prepare, unix ms
 	queue     deque[proposal]
 	opening   int // how many of them begin a transaction
@@ -26,8 +27,8 @@ type proposed struct {
 	// sequences say as much; for a new producer nothing else would keep its
 	// second batch from being taken before its first comes back.
 	dropped map[producerKey]droppedBatch
-	// doubted holds the sequence that an unknown producer must send again (first_batch.go).
-	doubted map[producerKey]int32
+	// refusedGaps holds the sequence that a producer was told to send again in this term (overtaking.go).
+	refusedGaps map[producerKey]int32
 	// reused holds the transactions whose first batch had a sequence of an earlier one.
 	reused reuses
 	// slots holds the coordinator slots that have writes in flight.
@@ -99,6 +100,8 @@ func (r *proposed) begin(term uint64, now int64) {
 	if term != r.term {
 		r.reset()
 		r.term = term
+		r.termBegan = now
+		r.refusedGaps = nil
 	}
 	r.now = now
 }
@@ -123,10 +126,10 @@ func (r *proposed) checkBatch(p *part, pr *proposal, run *runningProducer, c *Pr
 	}
 
 	run.free = run.free && !c.NewEpoch && !run.goesBack(pr.first)
+	if r.overtakes(p, pr, run, c) {
+		return shard.Prepared{Err: fmt.Errorf("sequence %d: %w", pr.first, ErrOvertakes)}, 0, true
+	}
 	if run.free {
-		if pr.first != nextSequence(run.last) && (c.Follows || r.doubts(p, pr)) {
-			return shard.Prepared{Err: fmt.Errorf("sequence %d: %w", pr.first, ErrOvertakes)}, 0, true
-		}
 		if d, ok := r.dropped[pr.producer]; ok && d.epoch == pr.epoch && d.first != pr.first && r.now-d.at < resendMilli {
 			return shard.Prepared{Err: fmt.Errorf("sequence after a dropped batch: expected %d, found %d: %w", d.first, pr.first, ErrOutOfOrderSequence)}, 0, true
 		}
@@ -183,7 +186,7 @@ func (r *proposed) pushBatch(pr *proposal, run *runningProducer, end int64) {
 	}
 	if pr.kind == itemProduce {
 		delete(r.dropped, pr.producer)
-		delete(r.doubted, pr.producer)
+		delete(r.refusedGaps, pr.producer)
 		run.epoch, run.last, run.free = pr.epoch, pr.last, false
 	}
 	r.pushOf(pr, run)

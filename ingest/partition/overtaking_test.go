@@ -1,0 +1,96 @@
+package partition
+
+import "testing"
+
+// sent is a batch of one record from a client, and the error that it must get.
+type sent struct {
+	producer int64
+	epoch    int16
+	sequence int32
+	expected error
+}
+
+func (d *driver) sendAll(k Key, batches ...sent) {
+	d.t.Helper()
+	for _, b := range batches {
+		_, err := d.do(&Produce{Key: k, Batch: from(b.producer, b.epoch, b.sequence, 1), Source: 1})
+		wantErr(d.t, err, b.expected)
+	}
+}
+
+// handovers give a partition to another leader, which they return.
+var handovers = map[string]func(*driver, Key) *driver{
+	"election": func(d *driver, _ Key) *driver {
+		d.time += 2 * handoverMilli
+		d.term++
+		return d
+	},
+	"move": func(from *driver, k Key) *driver {
+		to := newDriver(from.t, Options{Shard: 8})
+		to.create(key(2, 0))
+		to.time += 2 * handoverMilli
+
+		from.must(&Freeze{To: 8, Keys: []Key{k}})
+		from.tier()
+		parcel, err := MovesOf(from.s).Parcel(Transfer{8, 1})
+		wantErr(from.t, err, nil)
+		to.must(&Adopt{Transfer{7, 1}, parcel})
+		to.must(&Conclude{Transfer{7, 1}, true})
+		return to
+	},
+}
+
+func TestANewLeaderLetsAnEarlierBatchComeFirst(t *testing.T) {
+	const known, unknown = 5, 6
+	stories := map[string][]sent{
+		"a new producer": {{unknown, 0, 1, ErrOvertakes}, {unknown, 0, 0, nil}, {unknown, 0, 1, nil}},
+		"a forgotten producer": {
+			{unknown, 0, 101, ErrOvertakes}, {unknown, 0, 100, ErrOvertakes}, {unknown, 0, 100, nil}, {unknown, 0, 101, nil},
+		},
+		"a known producer":        {{known, 1, 2, ErrOvertakes}, {known, 1, 1, nil}, {known, 1, 2, nil}},
+		"behind another producer": {{unknown, 0, 0, nil}, {known, 1, 2, ErrOvertakes}},
+		"a new epoch":             {{known, 2, 1, ErrOvertakes}, {known, 2, 0, nil}, {known, 2, 1, nil}},
+		"an old epoch":            {{known, 0, 9, ErrFencedProducer}},
+		"a duplicate":             {{known, 1, 0, nil}},
+		"a real gap":              {{known, 1, 2, ErrOvertakes}, {known, 1, 2, ErrOutOfOrderSequence}},
+		"a gap at this leader":    {{known, 1, 1, nil}, {known, 1, 3, ErrOutOfOrderSequence}},
+	}
+
+	for how, handOver := range handovers {
+		for name, batches := range stories {
+			t.Run(how+"/"+name, func(t *testing.T) {
+				d, k := newDriver(t, Options{}), key(1, 0)
+				d.create(k)
+				d.sendAll(k, sent{known, 1, 0, nil})
+
+				handOver(d, k).sendAll(k, batches...)
+			})
+		}
+	}
+}
+
+func TestOnlyANewLeaderWaitsForAnEarlierBatch(t *testing.T) {
+	for how, handOver := range handovers {
+		t.Run(how, func(t *testing.T) {
+			d, k := newDriver(t, Options{}), key(1, 0)
+			d.create(k)
+			d.sendAll(k, sent{5, 0, 100, nil})
+
+			d = handOver(d, k)
+			d.sendAll(k, sent{6, 0, 100, ErrOvertakes}, sent{6, 0, 100, nil})
+			want(t, "refusals that are remembered", len(d.s.proposed.refusedGaps), 0)
+
+			d.time += handoverMilli
+			d.sendAll(k, sent{7, 0, 100, nil}, sent{5, 0, 102, ErrOutOfOrderSequence})
+		})
+	}
+}
+
+func TestARefusalOfAnEarlierTermDoesNotCount(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.create(k)
+	for range 2 {
+		d.term++
+		d.sendAll(k, sent{5, 0, 1, ErrOvertakes})
+	}
+}
