@@ -180,7 +180,6 @@ func (s *stateMachine) applyCommand(e *shard.Applied, it item) (o outcome, err e
 	case *CreatePartition:
 		var p *part
 		if p, o.err = a.parts.create(c); o.err == nil {
-			p.createdIn = e.Term
 			s.changes.touch(p)
 		}
 	case *SetConfig:

@@ -270,7 +270,6 @@ func (c *Conclude) apply(s *stateMachine) (any, error) {
 	for _, p := range a.parts.standing(arriving) {
 		if s.changes.touch(p); c.Given {
 			p.own(a.parts.gen).standing = settled
-			p.arrivedAt = a.clock.entry
 		} else {
 			a.remove(p)
 		}

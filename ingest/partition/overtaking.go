@@ -6,15 +6,20 @@ import "errors"
 // Its producer sends both again.
 var ErrOvertakes = errors.New("partition: an earlier batch of the producer has not been written")
 
-// handoverMilli is for how long a batch may still wait at a partition's former leader, or for its retry.
-const handoverMilli = 60 * 1000
+// gap is the sequence of a batch that was refused with ErrOvertakes.
+type gap struct {
+	epoch int16
+	first int32
+}
 
 // overtakes tells whether to refuse a batch that leaves a gap behind its producer's last one.
 //
-// Say that batch 7 waits at the former leader, and the client sends batch 8 to this one. A partition that does not
-// know the producer would write 8, and 7 could never follow. One that knows it would call 8 out of order, after
-// which librdkafka writes its batches again under a new epoch. So a new leader refuses 8 once, with an error that
-// clients retry. They retry in order: if 8 comes again before 7, the gap is real, and Kafka's rules decide.
+// Say that batch 7 is failing at a former leader, and the client sends batch 8 to this one. A partition that does
+// not know the producer would write 8, and 7 could never follow. One that knows it would call 8 out of order, after
+// which librdkafka writes its batches again under a new epoch.
+//
+// So a leader that has not written the producer's last batch itself refuses 8 once, with an error that clients
+// retry. They retry in order: if 8 comes again before 7, the gap is real, and Kafka's rules decide.
 func (r *proposed) overtakes(p *part, pr *proposal, run *runningProducer, c *Produce) bool {
 	if !run.leavesGap(pr.epoch, pr.first) {
 		return false
@@ -22,24 +27,21 @@ func (r *proposed) overtakes(p *part, pr *proposal, run *runningProducer, c *Pro
 	if c.Follows {
 		return run.free
 	}
-	if c.Source == 0 || !r.isNewLeader(p) || p.hasWrittenIn(r.term, pr.producer.id) {
+	if c.Source == 0 || p.hasWrittenIn(r.term, pr.producer.id) {
 		return false
 	}
-	if first, refused := r.refusedGaps[pr.producer]; refused && first == pr.first {
+
+	found := gap{pr.epoch, pr.first}
+	if refused, known := r.refusedGaps[pr.producer]; known && refused == found {
 		return false
 	}
 
 	// A producer that is forgotten here is merely refused once more.
 	if r.refusedGaps == nil || len(r.refusedGaps) >= maxDropped {
-		r.refusedGaps = map[producerKey]int32{}
+		r.refusedGaps = map[producerKey]gap{}
 	}
-	r.refusedGaps[pr.producer] = pr.first
+	r.refusedGaps[pr.producer] = found
 	return true
-}
-
-// isNewLeader tells whether a partition has come to this leader lately, by an election or a move.
-func (r *proposed) isNewLeader(p *part) bool {
-	return p.createdIn != r.term && r.now-max(r.termBegan, p.arrivedAt) < handoverMilli
 }
 
 // leavesGap tells whether a sequence is ahead of the producer's next one.

@@ -21,15 +21,11 @@ func (d *driver) sendAll(k Key, batches ...sent) {
 // handovers give a partition to another leader, which they return.
 var handovers = map[string]func(*driver, Key) *driver{
 	"election": func(d *driver, _ Key) *driver {
-		d.time += 2 * handoverMilli
 		d.term++
 		return d
 	},
 	"move": func(from *driver, k Key) *driver {
 		to := newDriver(from.t, Options{Shard: 8})
-		to.create(key(2, 0))
-		to.time += 2 * handoverMilli
-
 		from.must(&Freeze{To: 8, Keys: []Key{k}})
 		from.tier()
 		parcel, err := MovesOf(from.s).Parcel(Transfer{8, 1})
@@ -47,13 +43,14 @@ func TestANewLeaderLetsAnEarlierBatchComeFirst(t *testing.T) {
 		"a forgotten producer": {
 			{unknown, 0, 101, ErrOvertakes}, {unknown, 0, 100, ErrOvertakes}, {unknown, 0, 100, nil}, {unknown, 0, 101, nil},
 		},
-		"a known producer":        {{known, 1, 2, ErrOvertakes}, {known, 1, 1, nil}, {known, 1, 2, nil}},
-		"behind another producer": {{unknown, 0, 0, nil}, {known, 1, 2, ErrOvertakes}},
-		"a new epoch":             {{known, 2, 1, ErrOvertakes}, {known, 2, 0, nil}, {known, 2, 1, nil}},
-		"an old epoch":            {{known, 0, 9, ErrFencedProducer}},
-		"a duplicate":             {{known, 1, 0, nil}},
-		"a real gap":              {{known, 1, 2, ErrOvertakes}, {known, 1, 2, ErrOutOfOrderSequence}},
-		"a gap at this leader":    {{known, 1, 1, nil}, {known, 1, 3, ErrOutOfOrderSequence}},
+		"a known producer":         {{known, 1, 2, ErrOvertakes}, {known, 1, 1, nil}, {known, 1, 2, nil}},
+		"behind another producer":  {{unknown, 0, 0, nil}, {known, 1, 2, ErrOvertakes}},
+		"a new epoch":              {{known, 2, 1, ErrOvertakes}, {known, 2, 0, nil}, {known, 2, 1, nil}},
+		"the gap of another epoch": {{unknown, 0, 1, ErrOvertakes}, {unknown, 1, 1, ErrOvertakes}},
+		"an old epoch":             {{known, 0, 9, ErrFencedProducer}},
+		"a duplicate":              {{known, 1, 0, nil}},
+		"a real gap":               {{known, 1, 2, ErrOvertakes}, {known, 1, 2, ErrOutOfOrderSequence}},
+		"a gap at this leader":     {{known, 1, 1, nil}, {known, 1, 3, ErrOutOfOrderSequence}},
 	}
 
 	for how, handOver := range handovers {
@@ -69,21 +66,15 @@ func TestANewLeaderLetsAnEarlierBatchComeFirst(t *testing.T) {
 	}
 }
 
-func TestOnlyANewLeaderWaitsForAnEarlierBatch(t *testing.T) {
-	for how, handOver := range handovers {
-		t.Run(how, func(t *testing.T) {
-			d, k := newDriver(t, Options{}), key(1, 0)
-			d.create(k)
-			d.sendAll(k, sent{5, 0, 100, nil})
+// The earlier batch may have gone to the leader of a deleted topic, or been refused for its size.
+func TestAPartitionsFirstLeaderLetsAnEarlierBatchComeFirst(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.create(k)
+	d.sendAll(k, sent{5, 0, 1, ErrOvertakes}, sent{5, 0, 0, nil}, sent{5, 0, 1, nil})
 
-			d = handOver(d, k)
-			d.sendAll(k, sent{6, 0, 100, ErrOvertakes}, sent{6, 0, 100, nil})
-			want(t, "refusals that are remembered", len(d.s.proposed.refusedGaps), 0)
-
-			d.time += handoverMilli
-			d.sendAll(k, sent{7, 0, 100, nil}, sent{5, 0, 102, ErrOutOfOrderSequence})
-		})
-	}
+	d.pass(ProducerExpiryMilli + 1)
+	d.sendAll(k, sent{5, 0, 2, ErrOvertakes}, sent{5, 0, 2, nil})
+	want(t, "refusals that are remembered", len(d.s.proposed.refusedGaps), 0)
 }
 
 func TestARefusalOfAnEarlierTermDoesNotCount(t *testing.T) {

@@ -43,10 +43,6 @@ type part struct {
 	runFrozen bool
 	// appendTime is the LogAppendTime of the last such batch that was prepared here.
 	appendTime int64
-	// arrivedAt is the time of the entry that has moved it here, or 0. No snapshot has it.
-	arrivedAt int64
-	// createdIn is the term of the entry that has created it, or 0. No snapshot has it.
-	createdIn uint64
 }
 
 // state is the replicated part of a partition. It may be changed only through

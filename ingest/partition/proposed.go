@@ -16,7 +16,6 @@ import (
 // queue, or the queue was lost. It belongs to the shard's goroutine.
 type proposed struct {
 	term      uint64
-	termBegan int64 // the time of its first Prepare, unix ms
 	now       int64 // of the last Prepare, unix ms
 	queue     deque[proposal]
 	opening   int // how many of them begin a transaction
@@ -28,7 +27,7 @@ type proposed struct {
 	// second batch from being taken before its first comes back.
 	dropped map[producerKey]droppedBatch
 	// refusedGaps holds the sequence that a producer was told to send again in this term (overtaking.go).
-	refusedGaps map[producerKey]int32
+	refusedGaps map[producerKey]gap
 	// reused holds the transactions whose first batch had a sequence of an earlier one.
 	reused reuses
 	// slots holds the coordinator slots that have writes in flight.
@@ -100,7 +99,6 @@ func (r *proposed) begin(term uint64, now int64) {
 	if term != r.term {
 		r.reset()
 		r.term = term
-		r.termBegan = now
 		r.refusedGaps = nil
 	}
 	r.now = now
