@@ -90,6 +90,7 @@ type Broker struct {
 	unreachable  map[metadata.BrokerID]string
 	stalledLinks []metadata.BrokerID
 	loads        []float64
+	longestAck   float64
 }
 
 // Log is a broker's write-ahead log.
@@ -308,6 +309,7 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			}
 			b.Drained, b.storeURL, b.probe, b.stuck, b.unreachable = v.Drained, v.Store, v.Probe, v.Stuck, v.Unreachable
 			b.StoreMove, b.stalledLinks, b.loads = v.StoreMove, v.StalledLinks, v.Traffic.Loads
+			b.longestAck = v.Traffic.LongestAck
 			c.count(row.ID, &v)
 			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
 			c.Restore.Handover = cmp.Or(c.Restore.Handover, v.Handover)

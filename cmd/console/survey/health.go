@@ -2,6 +2,7 @@ package survey
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -32,6 +33,8 @@ const (
 	refusedFrom = 0.99
 	// slowAcks is more than any disk and network that are well need.
 	slowAcks = time.Second
+	// slowSingleAck is more than an election or a move takes.
+	slowSingleAck = 4 * time.Second
 	// staleState is longer than even the largest shard waits to be stored.
 	staleState = 15 * time.Minute
 )
@@ -295,9 +298,22 @@ func (c *Cluster) judgeBroker(b *Broker) {
 	if len(behind) > 0 && !b.hasFullVolume() { // which has its remark, and may lack nothing
 		c.find(Warning, "brokers", fmt.Sprintf("broker %d is behind in %s", b.ID, named("shard", behind)), "After a start it catches up by itself. If this persists, run `thermocline doctor` on its machine."+c.rejoinAdvice()+c.linkCauses(b.ID))
 	}
-	if b.Flow.AckP99 > slowAcks.Seconds() {
-		c.find(Notice, "brokers", fmt.Sprintf("producers wait up to %s for broker %d", Span(b.Flow.AckP99), b.ID), "If this persists, measure the brokers' disks with `thermocline doctor`. If it has followers, it waits for them too: check the links to them.")
+	if waits := b.slowAcksInWords(); waits != "" {
+		c.find(Notice, "brokers", waits, "If this persists, measure the brokers' disks with `thermocline doctor`. If it has followers, it waits for them too: check the links to them.")
 	}
+}
+
+// slowAcksInWords is empty while producers are served quickly. It gives a lower bound,
+// since no broker knows how long a request has waited in its socket.
+func (b *Broker) slowAcksInWords() string {
+	// A release before 0.4.0 tells only the p99, which its histogram can overstate twofold.
+	least := math.Floor(max(b.longestAck, b.Flow.AckP99/2))
+
+	manyWait := b.Flow.AckP99 > slowAcks.Seconds() && least > 0
+	if !manyWait && least < slowSingleAck.Seconds() {
+		return ""
+	}
+	return fmt.Sprintf("some producers wait %s or more for broker %d", Span(least), b.ID)
 }
 
 // moveExcuses tells a replica that is still arriving, or whose successor has taken its place.

@@ -60,6 +60,8 @@ type traffic struct {
 	Store []Operation `json:"store"`
 	// Loads are the bytes a second that producers have sent in each of the last spans, or nil before it has run for that long.
 	Loads []float64 `json:"loads,omitempty"`
+	// LongestAck is the seconds that the slowest produce request of now has taken at the least.
+	LongestAck float64 `json:"longest_ack,omitempty"`
 	// StoreFailing: most of the requests of the last seconds have failed, or a probe has.
 	StoreFailing bool `json:"store_failing"`
 }
@@ -123,6 +125,7 @@ func (p *pulse) traffic() (t traffic) {
 	}
 	newest, lately, oldest := &p.readings[0], &p.readings[min(n, beatsNow)], &p.readings[n]
 	t.Now, t.Loads = newest.since(lately), p.loads()
+	t.LongestAck = newest.longestAckSince(lately)
 	for i := range n {
 		t.Beats = append(t.Beats, p.readings[i].since(&p.readings[i+1]))
 	}
@@ -143,6 +146,16 @@ func (r *reading) since(before *reading) Flow {
 		acks[i] -= before.Acks[i]
 	}
 	return Flow{In: float64(r.BytesIn-before.BytesIn) / took, Out: float64(r.BytesOut-before.BytesOut) / took, AckP99: p99(acks[:])}
+}
+
+// longestAckSince returns the lower bound of the highest bucket that has grown, in seconds.
+func (r *reading) longestAckSince(before *reading) float64 {
+	for i, count := range slices.Backward(r.Acks[:]) {
+		if count > before.Acks[i] {
+			return math.Exp2(float64(i-1)) / 1e6
+		}
+	}
+	return 0
 }
 
 // p99 reads a histogram whose bucket i counts what is below 2^i microseconds, in seconds.
