@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
+	"thermocline/tiering/object/remote"
 	"thermocline/wal/transport"
 )
 
@@ -58,7 +59,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 			return survey.Listener{Address: first.Advertised.String(), TLS: first.Protocol.TLS(), SASL: first.Protocol.SASL()}
 		},
 		ServeKafka:  func(conn net.Conn, principal string) { b.server.ServeAs(conn, wire.Principal{Name: principal}) },
-		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(), Metadata: b.store,
+		EtcdMembers: b.etcd.members, OwnStore: b.ownStore(),
 		Files: func(ctx context.Context) []survey.File { return observe.Files(ctx, &b.observed, b.log) },
 	}
 	o.LaxSchemas = laxSchemas(&b.cfg)
@@ -66,6 +67,12 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 	if b.cfg.Role != config.Reader {
 		o.ShardReplicas = b.cfg.ShardReplicas
 		o.TryWrite = func(ctx context.Context) error { return tryWrite(ctx, b.uploads) }
+	}
+	o.Start.Metadata = b.store
+	o.Start.Reloads = []func(context.Context) error{
+		func(context.Context) error { return b.certs.Reload() },
+		func(ctx context.Context) error { return b.listeners.Logins().ReloadKeys(ctx) },
+		func(ctx context.Context) error { return remote.ReloadKeys(ctx, b.uploads) },
 	}
 	o.Acks = &survey.Acks{
 		MinInsync:  func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync },

@@ -36,6 +36,10 @@ type Keeper struct {
 	misnamed  []error
 	etcd      *tls.Config
 
+	// looking is held while the files are read. closed tells that nothing may be taken from them any more.
+	looking sync.Mutex
+	closed  bool
+
 	stop context.CancelFunc
 	work sync.WaitGroup
 }
@@ -76,6 +80,10 @@ func (k *Keeper) Close() {
 	}
 	k.stop()
 	k.work.Wait()
+
+	k.looking.Lock()
+	defer k.looking.Unlock()
+	k.closed = true
 	if k.broker != nil {
 		k.broker.pair.close()
 		k.broker.roots.close()
@@ -150,7 +158,28 @@ func (k *Keeper) run(ctx context.Context) {
 	}
 }
 
+// Reload reads the files now, and returns why some of them are not in use.
+func (k *Keeper) Reload() error {
+	if k == nil {
+		return nil
+	}
+
+	k.look()
+	for _, f := range k.all {
+		if why := f.trouble.Load(); why != nil {
+			return *why
+		}
+	}
+	return nil
+}
+
 func (k *Keeper) look() {
+	k.looking.Lock()
+	defer k.looking.Unlock()
+	if k.closed {
+		return
+	}
+
 	for _, f := range k.all {
 		changed, err := f.reload()
 		if err != nil {

@@ -139,7 +139,9 @@ func TestOnlyGoodFilesAreTaken(t *testing.T) {
 	etcds, _, _ := k.EtcdFiles()
 	inUse := func(want []byte, remark string) {
 		t.Helper()
-		k.look()
+		if err := k.Reload(); (err == nil) == strings.Contains(fmt.Sprint(k.Remarks()), "the previous") {
+			t.Errorf("%s: the reload returns %v", remark, err)
+		}
 		_, state, err := meet(k.Listener("SSL").TLS, showing(nil))
 		if err != nil || !bytes.HasSuffix(want, certificatesPEM(state.PeerCertificates...)) || !bytes.Equal(must(os.ReadFile(etcds)), want) {
 			t.Errorf("%s: clients or etcd have another certificate: %v", remark, err)

@@ -33,8 +33,8 @@ func OKToStopCommand() *cobra.Command {
 		Short: "Say whether a broker can be stopped now without stopping any partition",
 		Long: `Say whether a broker can be stopped now. It can only if every other broker that
 the cluster counts on is ready, each of its shards has a majority in sync without it, and the
-object store responds. It cannot while it refuses the certificates in its files, since it would
-not come back with them. A reader always can, and nothing is checked for it.
+object store responds. It cannot while it refuses the certificates in its files, or could not
+get its keys again. A reader always can, and nothing is checked for it.
 docs/operating.md has the further conditions, and each no gives its reasons.
 
 The exit code is 0 if it can. A topic whose min.insync.replicas is as high as shard.replicas refuses

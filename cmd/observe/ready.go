@@ -167,6 +167,9 @@ func (b *Broker) Remarks() []string {
 	for _, remark := range b.Certs.Remarks() {
 		out = append(out, fmt.Sprintf("broker %d: %s", b.ID, remark))
 	}
+	if err := b.Clients.Logins.KeysError(); err != nil {
+		out = append(out, fmt.Sprintf("broker %d: all logins with a token are refused: %v", b.ID, err))
+	}
 	if err := b.Store.Uploads.Err(); err != nil {
 		out = append(out, fmt.Sprintf("broker %d: %v", b.ID, err))
 	}

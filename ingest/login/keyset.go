@@ -133,7 +133,7 @@ func (s *keySet) reload(ctx context.Context) {
 	err := s.load(ctx)
 	s.unavailable.Store(err != nil)
 	if err != nil {
-		s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use", "from", s.from.String(), "error", err)
+		s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use, if there are any", "from", s.from.String(), "error", err)
 	}
 	s.tried = time.Now()
 }

@@ -14,7 +14,7 @@ const EtcdFull = "the metadata store (etcd) is full: no topic can be created or 
 
 // tryLease finds a full etcd, which still responds to reads. It does not wait for one that is known to be down.
 func tryLease(s *Station) error {
-	if s.o.Metadata == nil {
+	if s.o.Start.Metadata == nil {
 		return nil
 	}
 	if h := s.o.View.Health(); h.Stale(time.Now()) > 0 && !h.Full {
@@ -23,7 +23,7 @@ func tryLease(s *Station) error {
 
 	ctx, cancel := context.WithTimeout(s.ctx, quick)
 	defer cancel()
-	return metadata.TryLease(ctx, s.o.Metadata)
+	return metadata.TryLease(ctx, s.o.Start.Metadata)
 }
 
 func judgeEtcdRoom(c *Cluster) {

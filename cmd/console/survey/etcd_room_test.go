@@ -19,7 +19,7 @@ func TestAnEtcdThatHasLongBeenFullIsNotTakenForSilent(t *testing.T) {
 		defer view.Close()
 
 		<-time.After(time.Minute)
-		station := &Station{ctx: t.Context(), o: Options{View: view, Metadata: store}}
+		station := &Station{ctx: t.Context(), o: Options{View: view, Start: StartNeeds{Metadata: store}}}
 		if err := tryLease(station); !errors.Is(err, metadata.ErrFull) {
 			t.Errorf("expected a full store, found %v", err)
 		}

@@ -31,8 +31,7 @@ type Options struct {
 	Store object.Store
 	// TryWrite, if set, tells why the store takes no write.
 	TryWrite func(context.Context) error
-	// Metadata, if set, is asked for a lease in each survey.
-	Metadata metadata.Store
+	Start    StartNeeds
 	// OwnStore tells that the store is in this process, and lacks what other brokers write.
 	OwnStore bool
 	Upkeep   *upkeep.Upkeep
@@ -69,6 +68,14 @@ type Options struct {
 	Logger *slog.Logger
 }
 
+// StartNeeds are what a broker needs for a start, and can do without while it runs.
+type StartNeeds struct {
+	// Reloads get the keys and certificates anew that the broker has in memory.
+	Reloads []func(context.Context) error
+	// Metadata, if set, is asked for a lease in each survey.
+	Metadata metadata.Store
+}
+
 // Acks says how many replicas a write with acks=all needs.
 type Acks struct {
 	// MinInsync returns how many a topic demands in sync.
@@ -91,6 +98,8 @@ type Station struct {
 	cluster recent[*Cluster]
 	sizes   recent[map[string]Size]
 	behind  recent[[]Lag]
+
+	reloaded recent[[]string]
 }
 
 // New makes a station that works until ctx ends.

@@ -45,6 +45,9 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 
 	reasons := brokenLinks(s, linksNeededWithout(c, id))
 	reasons = append(reasons, etcdLostWith(s, c, id)...)
+	if len(reasons) == 0 {
+		reasons = lostByRestart(s, c, id)
+	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }
 

@@ -85,7 +85,7 @@ func TestAStopNeedsAnEtcdThatGrantsLeases(t *testing.T) {
 		defer func() { must(t, roomy.Close()) }()
 
 		for store, want := range map[metadata.Store]bool{roomy: true, fullEtcd{}: false} {
-			station.o.Metadata = store
+			station.o.Start.Metadata = store
 			if verdict, _ := station.MayStop(1); verdict.OK != want || len(roomy.Leases()) > 0 {
 				t.Errorf("expected a yes: %v, and no lease left, found %+v and %v", want, verdict, roomy.Leases())
 			}

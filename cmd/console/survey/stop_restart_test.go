@@ -1,0 +1,46 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+func TestAStopNeedsTheSourcesOfKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		station := new(trio).start(t)
+		station.o.Start.Reloads = []func(context.Context) error{
+			func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
+			func(ctx context.Context) error { return ctx.Err() },
+			func(context.Context) error { return errors.New("refused") },
+		}
+
+		verdict, _ := station.MayStop(1)
+		if verdict.OK || !slices.EqualFunc(verdict.Reasons, []string{"deadline", "refused"}, strings.Contains) {
+			t.Errorf("expected a no for the silent source and the refusing one, found %+v", verdict)
+		}
+		if verdict, _ := station.MayStop(2); !verdict.OK {
+			t.Errorf("expected a yes for another broker, found %+v", verdict)
+		}
+	})
+}
+
+func TestAStopNeedsTheBrokersOwnWordOnItsKeys(t *testing.T) {
+	for name, c := range map[string]struct {
+		trio    trio
+		reasons int
+	}{
+		"an older release":       {trio{older: 3}, 0},
+		"a broker that hangs up": {trio{hangsUp: 3}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			station := c.trio.start(t)
+			if found := lostByRestart(station, station.Cluster(), 3); len(found) != c.reasons {
+				t.Errorf("%s: expected %d reasons, found %q", name, c.reasons, found)
+			}
+		})
+	}
+}
