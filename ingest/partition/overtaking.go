@@ -18,7 +18,7 @@ type gap struct {
 // not know the producer would write 8, and 7 could never follow. One that knows it would call 8 out of order, after
 // which librdkafka writes its batches again under a new epoch.
 //
-// So a leader that has not written the producer's last batch itself refuses 8 once, with an error that clients
+// So a leader that has not written the producer's last batch itself refuses 8 once, with an error that such clients
 // retry. They retry in order: if 8 comes again before 7, the gap is real, and Kafka's rules decide.
 func (r *proposed) overtakes(p *part, pr *proposal, run *runningProducer, c *Produce) bool {
 	if !run.leavesGap(pr.epoch, pr.first) {
@@ -27,7 +27,7 @@ func (r *proposed) overtakes(p *part, pr *proposal, run *runningProducer, c *Pro
 	if c.Follows {
 		return run.free
 	}
-	if c.Source == 0 || p.hasWrittenIn(r.term, pr.producer.id) {
+	if !c.Pipelined || p.hasWrittenIn(r.term, pr.producer.id) {
 		return false
 	}
 

@@ -13,7 +13,7 @@ type sent struct {
 func (d *driver) sendAll(k Key, batches ...sent) {
 	d.t.Helper()
 	for _, b := range batches {
-		_, err := d.do(&Produce{Key: k, Batch: from(b.producer, b.epoch, b.sequence, 1), Source: 1})
+		_, err := d.do(&Produce{Key: k, Batch: from(b.producer, b.epoch, b.sequence, 1), Pipelined: true})
 		wantErr(d.t, err, b.expected)
 	}
 }

@@ -41,8 +41,8 @@ type Conn struct {
 	inFlight inFlight
 	refusals refusals
 	waits    failedWaits
-	// source is the connection's shard.Proposal.Source, or 0 before its first batch. Its reader owns it.
-	source uint64
+	// source is zero before the connection's first batch. Its reader owns it.
+	source source
 }
 
 // Handler serves the produce requests of one broker.

@@ -72,8 +72,6 @@ func TestNoBatchOvertakesTheFirstOfANewProducer(t *testing.T) {
 					t.Fatalf("seed %d: expected batch %d at that offset, found it at %d", seed, n, got.BaseOffset)
 				case got.ErrorCode == 0:
 					next++
-				case round == 2 && first != 0 && next == 0 && got.ErrorCode == kerr.NotEnoughReplicas.Code:
-					// The gap of an expired producer is refused once.
 				case !troubled:
 					t.Fatalf("seed %d: batch %d is refused though all came in order: %v", seed, n, kerr.ErrorForCode(got.ErrorCode))
 				}

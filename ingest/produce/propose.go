@@ -73,7 +73,7 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 		p.req = req
 		req.wire.Hold()
 		p.Acks = p.acks()
-		p.Source = h.sourceOf(req.conn)
+		p.Source = h.sourceOf(req).number
 		p.Copied = req.wire.Release
 		p.Done = p.done
 		p.Inline = len(proposals) == 1 // Several shards work side by side.
@@ -88,10 +88,17 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 	}
 }
 
-// sourceOf returns the number by which shards know a connection. Only its reader may ask.
-func (h *Handler) sourceOf(c *Conn) uint64 {
-	if c.source == 0 {
-		c.source = h.sources.Add(1)
+// source is what shards know of a connection.
+type source struct {
+	number    uint64
+	pipelines bool
+}
+
+// sourceOf describes a request's connection. Only its reader may ask.
+func (h *Handler) sourceOf(req *request) source {
+	c := req.conn
+	if c.source.number == 0 {
+		c.source = source{number: h.sources.Add(1), pipelines: pipelines(req.wire.Software())}
 	}
 	return c.source
 }

@@ -18,7 +18,7 @@ import (
 func TestAFinalErrorIsNotPassedOnToTheNextBatch(t *testing.T) {
 	s := startServer(t, ingesttest.NewCluster(1))
 	row := s.Cluster.AddTopic("small", 1, map[string]string{"max.message.bytes": "1024"})
-	w := dial(t, s.Addr)
+	w := dialAs(t, s.Addr, "apache-kafka-java")
 	write := func(sequence int32, value string) error {
 		b := batch.NewBuilder(batch.BuilderOptions{Producer: &batch.Producer{ID: 9, Sequence: sequence}})
 		b.Add(time.Now().UnixMilli(), nil, []byte(value))

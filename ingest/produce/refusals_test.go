@@ -47,13 +47,7 @@ func TestAnOldRefusalClosesTheConnection(t *testing.T) {
 			w.Send(ingesttest.SequenceRequest(row, 0, 1, 60_000))
 			wiretest.ClosedByPeer(t, w.Conn)
 
-			w = dial(t, s.Addr)
-			if next != 0 {
-				if _, err := writeSequence(w, row, 0, next, 60_000); err != kerr.NotEnoughReplicas {
-					t.Errorf("expected the gap to be refused once, found %v", err)
-				}
-			}
-			if offset, err := writeSequence(w, row, 0, next, 60_000); err != nil || offset != 0 {
+			if offset, err := writeSequence(dial(t, s.Addr), row, 0, next, 60_000); err != nil || offset != 0 {
 				t.Errorf("expected offset 0 on a new connection, found %d, %v", offset, err)
 			}
 		})

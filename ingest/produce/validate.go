@@ -197,7 +197,8 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	v.h.count(b)
 
 	newEpoch := b.IsTransactional() && msg.Version >= implicitJoinVersion
-	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: v.h.sourceOf(v.req.conn)}, nil
+	source := v.h.sourceOf(v.req)
+	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: source.number, Pipelined: source.pipelines}, nil
 }
 
 // onlyBatch returns the one batch that a partition of a request must hold.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/wal/batch"
@@ -17,24 +16,10 @@ import (
 func (r *run) askUntilFree(ctx context.Context, s *Side, req kmsg.Request) (kmsg.Response, error) {
 	for deadline := time.Now().Add(readPatience); ; <-time.After(readPause) {
 		resp, err := s.Ask(ctx, req)
-		if err == nil && refusesGap(req, resp) {
-			resp, err = s.Ask(ctx, req)
-		}
 		if err != nil || !busy(s.Flatten(resp)) || time.Now().After(deadline) {
 			return resp, err
 		}
 	}
-}
-
-// refusesGap tells the response that Thermocline gives once to a gap in a producer's sequence.
-func refusesGap(req kmsg.Request, resp kmsg.Response) bool {
-	produced, ok := resp.(*kmsg.ProduceResponse)
-	if !ok || len(produced.Topics) != 1 || produced.Topics[0].Partitions[0].ErrorCode != kerr.NotEnoughReplicas.Code {
-		return false
-	}
-
-	b := batch.Batch(req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records)
-	return len(b) >= batch.HeaderLen && b.BaseSequence() > 0
 }
 
 // levelTransactions waits until what was about to end has ended on both sides.
