@@ -55,7 +55,7 @@ type (
 		Transaction uint64
 		// Source names the connection that it came on, or is 0.
 		Source uint64
-		// Pipelined tells that its client may have an earlier batch under way to another broker, and retries in order.
+		// Pipelined tells that its client may have an earlier batch under way on another connection, and retries in order.
 		Pipelined bool
 		// Follows tells that an earlier batch of its producer for this partition had no outcome yet when this one was
 		// proposed. That one may be refused, so this one must not pass for the first of a producer that is unknown.

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// pipeliningLibraries are parts of the names (KIP-511) of Java's client, its port to Python, and librdkafka with its bindings.
-var pipeliningLibraries = []string{"apache-kafka-java", "kafka-python", "rdkafka", "confluent-kafka", "waterdrop"}
+// pipeliningLibraries are parts of the names (KIP-511) of Java's client, franz-go, and librdkafka with its bindings.
+var pipeliningLibraries = []string{"apache-kafka-java", "kgo", "rdkafka", "confluent-kafka", "waterdrop"}
 
 // pipelines tells a client library whose batches can overtake each other, and which retries them in order.
 //

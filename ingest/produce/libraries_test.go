@@ -28,9 +28,9 @@ func TestOnlyLibrariesThatRetryInOrderHaveAGapRefused(t *testing.T) {
 		"apache-kafka-java":  kerr.NotEnoughReplicas,
 		"librdkafka":         kerr.NotEnoughReplicas,
 		"confluent-kafka-go": kerr.NotEnoughReplicas,
-		"kafka-python":       kerr.NotEnoughReplicas,
+		"kgo":                kerr.NotEnoughReplicas,
 		"sarama":             nil,
-		"kgo":                nil,
+		"kafka-python":       nil,
 		"":                   nil,
 	} {
 		row, w := s.Cluster.AddTopic("of-"+software, 1, nil), dialAs(t, s.Addr, software)
