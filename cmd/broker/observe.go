@@ -13,7 +13,6 @@ import (
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/ingest/wire"
 	"thermocline/metadata"
-	"thermocline/tiering/object/remote"
 	"thermocline/wal/transport"
 )
 
@@ -72,7 +71,7 @@ func (b *Broker) newStation(lines transport.Options) *survey.Station {
 	o.Start.Reloads = []func(context.Context) error{
 		func(context.Context) error { return b.certs.Reload() },
 		func(ctx context.Context) error { return b.listeners.Logins().ReloadKeys(ctx) },
-		func(ctx context.Context) error { return remote.ReloadKeys(ctx, b.uploads) },
+		func(ctx context.Context) error { return reopenStore(ctx, b.uploads) },
 	}
 	o.Acks = &survey.Acks{
 		MinInsync:  func(t *metadata.Topic) int { return b.settings.Values().Topic(t.Config).MinInsync },

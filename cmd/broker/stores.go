@@ -26,6 +26,7 @@ import (
 type Stores struct {
 	Uploads, Cold *object.Counted
 
+	config    *config.Config
 	mayCreate bool // store.create.bucket
 	// silentAt is when the store failed to respond at a restart.
 	silentAt time.Time
@@ -74,7 +75,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 		follower = marker.FollowerOf(uploads)
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	s := &Stores{Cold: object.NewCounted(cold), mayCreate: c.CreateBucket, stop: &stop}
+	s := &Stores{Cold: object.NewCounted(cold), config: &c, mayCreate: c.CreateBucket, stop: &stop}
 	s.Uploads = object.NewCounted(checked{uploads, s})
 	if follower != nil {
 		s.work.Go(func() { follower.Run(background) })

@@ -110,9 +110,8 @@ func (f *followed) reload() (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if leaf, now := m.pair.Leaf, time.Now(); leaf != nil && (now.After(leaf.NotAfter) || now.Before(leaf.NotBefore)) {
-		return false, fmt.Errorf("%s has expired or is not valid yet (%s to %s): renew it, or set the clock",
-			shown(f.source.Chain), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	if err := f.checkDates(m); err != nil {
+		return false, err
 	}
 	if f.adopt != nil {
 		if err := f.adopt(m); err != nil {
@@ -121,6 +120,14 @@ func (f *followed) reload() (changed bool, err error) {
 	}
 	f.now.Store(m)
 	return true, nil
+}
+
+func (f *followed) checkDates(m *material) error {
+	if leaf, now := m.pair.Leaf, time.Now(); leaf != nil && (now.After(leaf.NotAfter) || now.Before(leaf.NotBefore)) {
+		return fmt.Errorf("%s has expired or is not valid yet (%s to %s): renew it, or set the clock",
+			shown(f.source.Chain), leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
+	}
+	return nil
 }
 
 // clientCertificate is tls.Config.GetClientCertificate.
@@ -158,7 +165,7 @@ func (k *Keeper) run(ctx context.Context) {
 	}
 }
 
-// Reload reads the files now, and returns why some of them are not in use.
+// Reload reads the files now, and returns why some of them are not in use, or no longer valid.
 func (k *Keeper) Reload() error {
 	if k == nil {
 		return nil
@@ -168,6 +175,9 @@ func (k *Keeper) Reload() error {
 	for _, f := range k.all {
 		if why := f.trouble.Load(); why != nil {
 			return *why
+		}
+		if err := f.checkDates(f.now.Load()); err != nil {
+			return err
 		}
 	}
 	return nil

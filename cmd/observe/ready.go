@@ -168,7 +168,7 @@ func (b *Broker) Remarks() []string {
 		out = append(out, fmt.Sprintf("broker %d: %s", b.ID, remark))
 	}
 	if err := b.Clients.Logins.KeysError(); err != nil {
-		out = append(out, fmt.Sprintf("broker %d: all logins with a token are refused: %v", b.ID, err))
+		out = append(out, fmt.Sprintf("broker %d: %v, and tokens are refused until it does", b.ID, err))
 	}
 	if err := b.Store.Uploads.Err(); err != nil {
 		out = append(out, fmt.Sprintf("broker %d: %v", b.ID, err))

@@ -48,6 +48,10 @@ type keySet struct {
 	keys atomic.Pointer[[]jose.JSONWebKey]
 	// unavailable tells that the last reading has failed.
 	unavailable atomic.Bool
+	// asked tells that a login has had the keys read.
+	asked atomic.Bool
+	// authorities is the file that was given to trust.
+	authorities string
 
 	reading     sync.Mutex
 	read, tried time.Time
@@ -73,6 +77,7 @@ func (s *keySet) trust(file string) error {
 	if file == "" {
 		return nil
 	}
+	s.authorities = file
 	pem, err := os.ReadFile(file)
 	pool := x509.NewCertPool()
 	if err == nil && !pool.AppendCertsFromPEM(pem) {
@@ -132,6 +137,7 @@ func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
 func (s *keySet) reload(ctx context.Context) {
 	err := s.load(ctx)
 	s.unavailable.Store(err != nil)
+	s.asked.Store(true)
 	if err != nil {
 		s.log.Warn("loading the OAUTHBEARER keys (JWKS) failed: the previous keys stay in use, if there are any", "from", s.from.String(), "error", err)
 	}

@@ -3,42 +3,51 @@ package login
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 )
 
 // keysRetry is the least time between two readings that a look at the broker's health causes.
 const keysRetry = 5 * time.Second
 
-var errKeysAway = errors.New("the issuer of OAuth tokens does not give its keys (JWKS); the broker's log says why")
+var errNoKeys = errors.New("the issuer of OAuth tokens has given no usable keys (JWKS)")
 
-// ReloadKeys returns an error if the broker has keys for tokens, and cannot read them again.
+// ReloadKeys reads the issuer's keys as a broker would after a restart. Those in use stay as they are.
 func (l *Logins) ReloadKeys(ctx context.Context) error {
-	if !l.TakesTokens() || l.o.Tokens.keys.isEmpty() {
+	if !l.TakesTokens() {
 		return nil
 	}
-	keys := l.o.Tokens.keys
+	inUse := l.o.Tokens.keys
 
-	// A reading that is under way counts, so that the caller waits for one deadline only.
-	asked := time.Now()
-	keys.reading.Lock()
-	defer keys.reading.Unlock()
-	if keys.tried.Before(asked) {
-		keys.reload(ctx)
+	keys, err := newKeySet(ctx, inUse.from.String(), inUse.keep, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
+	}
+	if err := keys.trust(inUse.authorities); err != nil {
+		return fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
 	}
 
-	if keys.unavailable.Load() {
-		return errKeysAway
+	// A broker without keys has none to lose.
+	if inUse.isEmpty() {
+		return nil
+	}
+	if err := keys.load(ctx); err != nil {
+		return fmt.Errorf("%w: %w", errNoKeys, err)
+	}
+	if keys.isEmpty() {
+		return errNoKeys
 	}
 	return nil
 }
 
-// KeysError returns an error while the broker refuses all tokens for a lack of keys. It does not wait.
+// KeysError returns an error if the broker has asked for the issuer's keys, and has none. It does not wait.
 func (l *Logins) KeysError() error {
 	if l == nil || !l.TakesTokens() {
 		return nil
 	}
 	keys := l.o.Tokens.keys
-	if !keys.isEmpty() || !keys.unavailable.Load() {
+	if !keys.asked.Load() || !keys.isEmpty() {
 		return nil
 	}
 
@@ -51,7 +60,7 @@ func (l *Logins) KeysError() error {
 			}
 		}()
 	}
-	return errKeysAway
+	return errNoKeys
 }
 
 func (s *keySet) isEmpty() bool { return len(*s.keys.Load()) == 0 }

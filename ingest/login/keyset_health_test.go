@@ -2,9 +2,11 @@ package login
 
 import (
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,13 +14,21 @@ import (
 	"thermocline/ingest/login/logintest"
 )
 
-func TestAnAbsentIssuerIsToldOf(t *testing.T) {
+func TestAnIssuerWithoutKeysIsToldOf(t *testing.T) {
+	for name, response := range map[string]string{"no set": "down for maintenance", "an empty set": `{"keys":[]}`} {
+		t.Run(name, func(t *testing.T) { testIssuerWithoutKeys(t, response) })
+	}
+}
+
+func testIssuerWithoutKeys(t *testing.T, response string) {
 	var away atomic.Bool
 	published := logintest.NewIssuer(t, "key").Keys()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if !away.Load() {
-			_, _ = w.Write(published)
+		if away.Load() {
+			_, _ = w.Write([]byte(response))
+			return
 		}
+		_, _ = w.Write(published)
 	}))
 	defer server.Close()
 
@@ -46,12 +56,16 @@ func TestAnAbsentIssuerIsToldOf(t *testing.T) {
 	away.Store(true)
 	expect("before any login", nil, nil)
 	keys.named(t.Context(), "key")
-	expect("with no keys to lose", nil, errKeysAway)
+	expect("with no keys to lose", nil, errNoKeys)
 
 	away.Store(false)
-	expect("at the first look after the outage", nil, errKeysAway)
+	expect("at the first look after the outage", nil, errNoKeys)
 	expect("at the second", nil, nil)
 
 	away.Store(true)
-	expect("with keys to lose", errKeysAway, nil)
+	expect("with keys to lose", errNoKeys, nil)
+
+	away.Store(false)
+	_ = keys.trust(filepath.Join(t.TempDir(), "gone.pem"))
+	expect("without the file of authorities", fs.ErrNotExist, nil)
 }

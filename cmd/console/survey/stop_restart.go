@@ -16,8 +16,11 @@ import (
 // reloadWithin outlasts the deadline for the keys of OAuth tokens, and ends before that of our commands.
 const reloadWithin = 9 * time.Second
 
+// reloadSharedFor lets a request that has waited for another's reload take its result, since there is no time for two.
+const reloadSharedFor = 100 * time.Millisecond
+
 var askReload = newQuestion("reload", reloadWithin+time.Second, func(s *Station, _ context.Context, _ struct{}) []string {
-	return s.reloaded.fresh(func() []string { return reloadAll(s.ctx, s.o.Start.Reloads) })
+	return s.reloaded.get(reloadSharedFor, func() []string { return reloadAll(s.ctx, s.o.Start.Reloads) })
 })
 
 // lostByRestart describes what a broker has and could not get again. A release before 0.4.0 does not try.

@@ -55,19 +55,6 @@ func LoadKeys(ctx context.Context, store object.Store) {
 	}
 }
 
-// ReloadKeys asks the service that gives a store's keys for new ones, if there is one. After an error the present keys stay in use.
-func ReloadKeys(ctx context.Context, store object.Store) error {
-	s, isRemote := object.As[*Store](store)
-	if !isRemote {
-		return nil
-	}
-
-	if loader, ok := s.c.(interface{ ReloadKeys(context.Context) error }); ok {
-		return loader.ReloadKeys(ctx)
-	}
-	return nil
-}
-
 // New returns a Store.
 func New(c Config) *Store {
 	o := c.Options.WithDefaults()

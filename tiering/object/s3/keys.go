@@ -69,18 +69,6 @@ func (c *client) LoadKeys(ctx context.Context) {
 	_, _ = source.Retrieve(ctx)
 }
 
-// ReloadKeys serves remote.ReloadKeys.
-func (c *client) ReloadKeys(ctx context.Context) error {
-	source, ok := c.api.Options().Credentials.(*keySource)
-	if !ok || source.service == "" {
-		return nil
-	}
-
-	source.cache.Invalidate()
-	_, err := source.ask(ctx)
-	return err
-}
-
 func (s *keySource) runsProcess() bool { return strings.Contains(s.suspects(), serviceProcess) }
 
 // serviceOf returns the service that is asked last in a chain of sources.

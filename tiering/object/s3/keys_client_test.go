@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -114,31 +112,4 @@ func TestAStartWaitsForACredentialProcess(t *testing.T) {
 func TestAStartDoesNotWaitForSTS(t *testing.T) {
 	webIdentity(t, func(http.ResponseWriter, *http.Request) { t.Error("STS was asked") })
 	remote.LoadKeys(t.Context(), openEmpty(t, time.Minute))
-}
-
-func TestAReloadFindsAnAbsentSourceAndKeepsTheKeys(t *testing.T) {
-	var away atomic.Bool
-	webIdentity(t, func(w http.ResponseWriter, r *http.Request) {
-		if away.Load() {
-			failWith(http.StatusForbidden, "AccessDenied")(w, r)
-			return
-		}
-		response := httptest.NewRecorder()
-		giveKeys(response, r)
-		expiration := regexp.MustCompile(`<Expiration>[^<]*`)
-		_, _ = w.Write(expiration.ReplaceAll(response.Body.Bytes(), []byte("<Expiration>2200-01-01T00:00:00Z")))
-	})
-
-	store := object.NewCounted(openEmpty(t, time.Minute))
-	if err := remote.ReloadKeys(t.Context(), store); err != nil {
-		t.Fatal(err)
-	}
-
-	away.Store(true)
-	if err := remote.ReloadKeys(t.Context(), store); err == nil || !strings.Contains(err.Error(), serviceSTS) {
-		t.Errorf("expected an error that names STS, found %v", err)
-	}
-	if _, err := store.Head(t.Context(), "a"); !errors.Is(err, object.ErrNotFound) {
-		t.Errorf("expected the store's response, found %v", err)
-	}
 }
