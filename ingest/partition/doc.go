@@ -185,7 +185,7 @@
 // expired while it was idle, or given way to others (ProducersMax). A leader that had to drop a new producer's first
 // batch remembers its sequence until it comes back, so that the second one does
 // not slip in before it. Nor does one that its connection has sent behind another without
-// an outcome (Produce.Follows). A leader refuses a producer's first gap once (overtaking.go).
+// an outcome (Produce.Follows). A Pipelined producer's first gap is refused once (overtaking.go).
 // A transactional batch is a duplicate only of one in its own transaction
 // (reused_sequence.go).
 //
