@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -52,7 +53,7 @@ func withReaders(replicas []int32, racks []readerRack, topic *metadata.Topic, pa
 // consumer or sends it on. Others must not be told: librdkafka knows brokers by their
 // addresses, and would take one for the other.
 func (s *topicHandler) standIns(software string, brokers []metadata.Broker) (all []kmsg.MetadataResponseBroker) {
-	if software != "kgo" {
+	if !strings.HasPrefix(software, "kgo") {
 		return nil
 	}
 	for _, gone := range s.cluster.Departed() {

@@ -65,6 +65,8 @@ func (c *Cluster) Open(opts ...kgo.Opt) (*kgo.Client, error) {
 	}
 	opts = slices.Concat([]kgo.Opt{
 		kgo.SeedBrokers(c.seeds()...), kgo.ClientID(ClientID), kgo.RetryTimeout(30 * time.Second),
+		// By this name, brokers keep a batch from overtaking an earlier one after an outage.
+		kgo.SoftwareNameAndVersion("kgo-thermocline", "1"),
 		// A broker that stops is no reason to give up, nor to wait for the 5 s that
 		// the library leaves between two looks at who leads.
 		kgo.AlwaysRetryEOF(), kgo.MetadataMinAge(250 * time.Millisecond),

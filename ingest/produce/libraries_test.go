@@ -28,7 +28,8 @@ func TestOnlyLibrariesThatRetryInOrderHaveAGapRefused(t *testing.T) {
 		"apache-kafka-java":  kerr.NotEnoughReplicas,
 		"librdkafka":         kerr.NotEnoughReplicas,
 		"confluent-kafka-go": kerr.NotEnoughReplicas,
-		"kgo":                kerr.NotEnoughReplicas,
+		"kgo-thermocline":    kerr.NotEnoughReplicas,
+		"kgo":                nil,
 		"sarama":             nil,
 		"kafka-python":       nil,
 		"":                   nil,
@@ -39,6 +40,25 @@ func TestOnlyLibrariesThatRetryInOrderHaveAGapRefused(t *testing.T) {
 		}
 		if offset, err := writeSequence(w, row, 0, 100, 60_000); err != nil || offset != 0 {
 			t.Errorf("%q: expected offset 0 for the retry, found %d, %v", software, offset, err)
+		}
+	}
+}
+
+func TestAProducerGoesOnWhenItHasGivenUpARefusedGap(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+
+	// All but the last of each must be refused.
+	for name, sequences := range map[string][]int32{
+		"one-given-up":         {8, 9, 10, 9},
+		"two-given-up":         {8, 9, 10, 10},
+		"an-earlier-one-comes": {8, 9, 7, 8, 9, 7},
+	} {
+		row, w := s.Cluster.AddTopic(name, 1, nil), dialAs(t, s.Addr, "apache-kafka-java")
+		for i, sequence := range sequences {
+			_, err := writeSequence(w, row, 0, sequence, 60_000)
+			if written := i == len(sequences)-1; written != (err == nil) {
+				t.Fatalf("%s, step %d: expected to be written: %v, found the error %v", name, i, written, err)
+			}
 		}
 	}
 }

@@ -50,6 +50,8 @@ type refusal struct {
 	sequence
 	err error
 	at  time.Time
+	// newestHeld is the number of the newest batch that was refused behind it, or else its own.
+	newestHeld int32
 }
 
 // sequenceOf reads the sequence from a batch that may not have been validated yet.
@@ -119,6 +121,7 @@ func (r *refusals) note(s sequence, err error) {
 	switch {
 	case known && old.covers(s) && s.number != old.number:
 		old.last = s.last
+		old.newestHeld = s.number
 		r.first[s.producerKey] = old
 		return
 	case r.first == nil:
@@ -128,7 +131,7 @@ func (r *refusals) note(s sequence, err error) {
 		clear(r.first)
 	}
 
-	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now()}
+	r.first[s.producerKey] = refusal{sequence: s, err: err, at: time.Now(), newestHeld: s.number}
 	r.count.Store(int32(len(r.first)))
 }
 
@@ -155,6 +158,29 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 	delete(r.first, s.producerKey)
 	r.count.Store(int32(len(r.first)))
 	return nil
+}
+
+// givenUp ends the refusal of a gap if its client has run out of retries for that batch.
+//
+// Say that batch 8 was refused for its gap, and 9 behind it. A client that retries in order sends 9 again
+// only behind 8, or when it is done with 8 and all before. s must have just arrived from such a client.
+func (r *refusals) givenUp(s sequence) bool {
+	if r.empty() || s.transactional {
+		return false
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	old := r.first[s.producerKey]
+	comesAgain := old.epoch == s.epoch && before(old.number, s.number) && !before(old.newestHeld, s.number)
+	if !comesAgain || !errors.Is(old.err, partition.ErrOvertakes) {
+		return false
+	}
+
+	delete(r.first, s.producerKey)
+	r.count.Store(int32(len(r.first)))
+	return true
 }
 
 // checkForgotten returns an error if s may follow a refusal that was forgotten, and the partition could not tell.

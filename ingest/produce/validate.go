@@ -173,6 +173,9 @@ func (v *validator) locate(topic *metadata.Topic, p int32) (target backend.Targe
 func (v *validator) check(target *backend.Target, logStart int64, records []byte, res *result) (partition.Produce, error) {
 	msg := v.req.msg
 	config := v.h.o.Settings(target.Topic)
+	source := v.h.sourceOf(v.req)
+	pipelined := source.pipelines && !v.req.conn.refusals.givenUp(res.sequence)
+
 	b, err := onlyBatch(records, msg)
 	if err == nil {
 		err = v.req.conn.refusals.check(res.sequence, target.Replica.State(), target.Key)
@@ -197,8 +200,7 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	v.h.count(b)
 
 	newEpoch := b.IsTransactional() && msg.Version >= implicitJoinVersion
-	source := v.h.sourceOf(v.req)
-	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: source.number, Pipelined: source.pipelines}, nil
+	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: source.number, Pipelined: pipelined}, nil
 }
 
 // onlyBatch returns the one batch that a partition of a request must hold.
