@@ -93,7 +93,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	}
 	if datadir.TookPart(c.DataDir) {
 		s.failure.Store(new(fmt.Errorf("the self-check has not run yet: %w", object.ErrUnavailable)))
-		remote.LoadKeys(ctx, uploads)
+		remote.LoadKeys(ctx, uploads, remote.KeysAtStart)
 		if !marker.Responds(ctx, uploads) { // while the embedded etcd waits for the same
 			s.silentAt = time.Now()
 		}

@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -33,6 +34,9 @@ const (
 
 // client is how a command reaches the API.
 type client struct {
+	// slowGet, if set, takes the place of answerWithin.
+	slowGet time.Duration
+
 	hosts    []string
 	security cli.Security
 	// local tells that hosts has only the broker whose file was given.
@@ -83,7 +87,7 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		DialContext: (&net.Dialer{Timeout: connectWithin}).DialContext, TLSClientConfig: secure, TLSHandshakeTimeout: connectWithin, DisableKeepAlives: true,
 	}}
 	if method == http.MethodGet {
-		web.Timeout = answerWithin
+		web.Timeout = cmp.Or(c.slowGet, answerWithin)
 	}
 	if len(c.hosts) == 0 {
 		return errors.New("--http names no broker")
@@ -97,7 +101,7 @@ func (c *client) call(ctx context.Context, method, path string, in, out any) err
 		if err := c.security.Authorize(req); err != nil {
 			return err
 		}
-		if method != http.MethodGet {
+		if method != http.MethodGet || c.slowGet > 0 {
 			if err := probe(*web, req); err != nil {
 				failures = append(failures, err)
 				continue

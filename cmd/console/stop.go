@@ -21,10 +21,13 @@ import (
 // askEvery is the pause between the requests of --wait.
 const askEvery = time.Second
 
+// verdictWithin allows for a credential_process, which the broker runs before it says yes.
+const verdictWithin = 2 * time.Minute
+
 // OKToStopCommand is `thermocline broker ok-to-stop`.
 func OKToStopCommand() *cobra.Command {
 	var o cli.Output
-	var broker client
+	broker := client{slowGet: verdictWithin}
 	var wait bool
 	var file string
 	var timeout time.Duration

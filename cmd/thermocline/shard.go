@@ -107,7 +107,7 @@ func (w *etcdWitness) committed(ctx context.Context, etcd string, removed []stri
 	}
 	defer func() { _ = object.Close(store) }() // it was only read
 
-	remote.LoadKeys(ctx, store)
+	remote.LoadKeys(ctx, store, remote.KeysAtStart)
 	ctx, cancel := context.WithTimeout(ctx, progressDeadline)
 	defer cancel()
 	if !marker.Responds(ctx, store) {

@@ -37,7 +37,7 @@ var operations = []operation{
 	op("POST /session", anybody, entry, logIn, "Log in, and get a session's cookie"),
 	op("DELETE /session", gate.Look, glance, logOut, "Log out"),
 	op("GET /cluster", gate.Watch, glance, getCluster, "Health, traffic, brokers, shards, the store, and what a restore would lose"),
-	op("GET /brokers/{broker}/ok-to-stop", gate.Watch, glance, okToStop, "Whether every partition stays writable if a broker stops now"),
+	op("GET /brokers/{broker}/ok-to-stop", gate.Watch, stopping, okToStop, "Whether every partition stays writable if a broker stops now"),
 	op("POST /scrub", gate.Administer, job, scrub, "Compare the store with what should be in it"),
 	op("POST /bundle", gate.Administer, read, getBundle, "Status, settings, logs and profiles of all brokers"),
 	op("GET /configs", gate.Look, query, getBrokerConfigs, "The effective settings of this broker"),
@@ -98,6 +98,7 @@ type weight struct {
 
 var (
 	glance   = weight{"status requests", 16, 20 * time.Second}
+	stopping = weight{"ok-to-stop requests", 8, 2 * time.Minute}
 	entry    = weight{"logins", 32, 20 * time.Second}
 	query    = weight{"requests", 12, 20 * time.Second}
 	read     = weight{"reads", 3, 30 * time.Second}

@@ -28,6 +28,25 @@ type StopVerdict struct {
 // It returns false if the cluster has no such broker.
 func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	c := s.cluster.fresh(s.survey)
+	verdict, known := othersCarryOn(s, c, id)
+	if !verdict.OK {
+		return verdict, known
+	}
+
+	began := time.Now()
+	if reasons := lostByRestart(s, c, id); len(reasons) > 0 {
+		return StopVerdict{Reasons: reasons}, true
+	}
+
+	// Another broker may have stopped while a slow source was asked for keys.
+	if time.Since(began) > recentFor {
+		return othersCarryOn(s, s.cluster.fresh(s.survey), id)
+	}
+	return verdict, true
+}
+
+// othersCarryOn judges whether the other brokers can do without one. c must be a new survey.
+func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (StopVerdict, bool) {
 	verdict, known := c.MayStop(id)
 	if !verdict.OK {
 		return verdict, known
@@ -45,9 +64,6 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 
 	reasons := brokenLinks(s, linksNeededWithout(c, id))
 	reasons = append(reasons, etcdLostWith(s, c, id)...)
-	if len(reasons) == 0 {
-		reasons = lostByRestart(s, c, id)
-	}
 	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
 }
 

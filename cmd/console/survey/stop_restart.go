@@ -13,8 +13,8 @@ import (
 // A running broker goes on with the keys and certificates in its memory, so nobody notices that their sources
 // have failed. A rolling restart would then take them from one broker after the other.
 
-// reloadWithin outlasts the deadline for the keys of OAuth tokens, and ends before that of our commands.
-const reloadWithin = 9 * time.Second
+// reloadWithin outlasts each reload's own deadline. The longest is for a credential_process.
+const reloadWithin = 75 * time.Second
 
 // reloadSharedFor lets a request that has waited for another's reload take its result, since there is no time for two.
 const reloadSharedFor = 100 * time.Millisecond

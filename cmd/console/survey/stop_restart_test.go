@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestAStopNeedsTheSourcesOfKeys(t *testing.T) {
@@ -40,6 +41,24 @@ func TestAStopNeedsTheBrokersOwnWordOnItsKeys(t *testing.T) {
 			station := c.trio.start(t)
 			if found := lostByRestart(station, station.Cluster(), 3); len(found) != c.reasons {
 				t.Errorf("%s: expected %d reasons, found %q", name, c.reasons, found)
+			}
+		})
+	}
+}
+
+func TestASlowSourceOfKeysDelaysAVerdictAndDoesNotOutdateIt(t *testing.T) {
+	for _, brokenMeanwhile := range []link{{}, {from: 2, to: 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := new(trio)
+			station := w.start(t)
+			station.o.Start.Reloads = append(station.o.Start.Reloads, func(ctx context.Context) error {
+				<-time.After(time.Minute)
+				w.refused = brokenMeanwhile
+				return ctx.Err()
+			})
+
+			if verdict, _ := station.MayStop(1); verdict.OK != (brokenMeanwhile == link{}) {
+				t.Errorf("with the broken link %+v: found %+v", brokenMeanwhile, verdict)
 			}
 		})
 	}

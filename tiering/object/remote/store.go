@@ -42,14 +42,19 @@ type Store struct {
 	dialect Dialect
 }
 
+// KeysAtStart is how long a start waits in LoadKeys. Programs in Python take seconds on a busy machine.
+const KeysAtStart = 10 * time.Second
+
 // LoadKeys waits a bounded time for a store's keys, if a program on this machine gives them. It is for those who
 // allow the store only a moment to respond. Whatever fails here is left for the next request to report.
-func LoadKeys(ctx context.Context, store object.Store) {
+func LoadKeys(ctx context.Context, store object.Store, within time.Duration) {
 	s, isRemote := object.As[*Store](store)
 	if !isRemote {
 		return
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
 	if loader, ok := s.c.(interface{ LoadKeys(context.Context) }); ok {
 		loader.LoadKeys(ctx)
 	}

@@ -23,9 +23,6 @@ import (
 // and lets all requests to the store wait for the one renewal that is under way.
 const keysTimeout = 5 * time.Second
 
-// processStartWait is how long a broker's start waits for a credential_process. Python's take seconds on a busy machine.
-const processStartWait = 10 * time.Second
-
 // The services that the SDK may ask for keys.
 const (
 	serviceSTS       = "STS"
@@ -60,13 +57,9 @@ func withKeySource(provider aws.CredentialsProvider, logger *slog.Logger) aws.Cr
 // LoadKeys serves remote.LoadKeys. Other sources than a process respond at once, or are away like a store.
 func (c *client) LoadKeys(ctx context.Context) {
 	source, ok := c.api.Options().Credentials.(*keySource)
-	if !ok || !source.runsProcess() {
-		return
+	if ok && source.runsProcess() {
+		_, _ = source.Retrieve(ctx)
 	}
-
-	ctx, cancel := context.WithTimeout(ctx, processStartWait)
-	defer cancel()
-	_, _ = source.Retrieve(ctx)
 }
 
 func (s *keySource) runsProcess() bool { return strings.Contains(s.suspects(), serviceProcess) }

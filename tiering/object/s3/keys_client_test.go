@@ -103,7 +103,7 @@ func TestAStartWaitsForACredentialProcess(t *testing.T) {
 	ran := filepath.Join(t.TempDir(), "ran")
 	asProcess(t, "touch '"+ran+`'; echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"secret"}'`)
 
-	remote.LoadKeys(t.Context(), object.NewCounted(openEmpty(t, time.Minute)))
+	remote.LoadKeys(t.Context(), object.NewCounted(openEmpty(t, time.Minute)), remote.KeysAtStart)
 	if _, err := os.Stat(ran); err != nil {
 		t.Errorf("expected the process to have run: %v", err)
 	}
@@ -111,5 +111,5 @@ func TestAStartWaitsForACredentialProcess(t *testing.T) {
 
 func TestAStartDoesNotWaitForSTS(t *testing.T) {
 	webIdentity(t, func(http.ResponseWriter, *http.Request) { t.Error("STS was asked") })
-	remote.LoadKeys(t.Context(), openEmpty(t, time.Minute))
+	remote.LoadKeys(t.Context(), openEmpty(t, time.Minute), remote.KeysAtStart)
 }
