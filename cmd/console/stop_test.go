@@ -29,7 +29,10 @@ func TestWaitWaitsOnlyForWhatPasses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var asked atomic.Bool
-			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/healthz" {
+					return
+				}
 				if asked.Swap(true) {
 					http.Error(w, `{"ok": true}`, http.StatusOK)
 					return
