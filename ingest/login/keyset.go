@@ -58,6 +58,18 @@ type keySet struct {
 	skipped     map[string]bool // keys of which the log has told
 }
 
+// openKeySet does what a broker's start does. Its errors name the setting.
+func openKeySet(ctx context.Context, where, authorities string, keep time.Duration, log *slog.Logger) (*keySet, error) {
+	keys, err := newKeySet(ctx, where, keep, log)
+	if err != nil {
+		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
+	}
+	if err := keys.trust(authorities); err != nil {
+		return nil, fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
+	}
+	return keys, nil
+}
+
 func newKeySet(ctx context.Context, where string, keep time.Duration, log *slog.Logger) (*keySet, error) {
 	from, err := url.Parse(where)
 	if err != nil || from.User != nil || !slices.Contains([]string{"https", "http", "file"}, from.Scheme) {

@@ -20,12 +20,9 @@ func (l *Logins) ReloadKeys(ctx context.Context) error {
 	}
 	inUse := l.o.Tokens.keys
 
-	keys, err := newKeySet(ctx, inUse.from.String(), inUse.keep, slog.New(slog.DiscardHandler))
+	keys, err := openKeySet(ctx, inUse.from.String(), inUse.authorities, inUse.keep, slog.New(slog.DiscardHandler))
 	if err != nil {
-		return fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
-	}
-	if err := keys.trust(inUse.authorities); err != nil {
-		return fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
+		return err
 	}
 
 	// A broker without keys has none to lose.

@@ -39,12 +39,9 @@ func NewTokens(ctx context.Context, v *settings.Values, log *slog.Logger) (*Toke
 	if where == "" {
 		return nil, nil
 	}
-	keys, err := newKeySet(ctx, where, v.Millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), log)
+	keys, err := openKeySet(ctx, where, v.String("sasl.oauthbearer.jwks.truststore.location"), v.Millis("sasl.oauthbearer.jwks.endpoint.refresh.ms"), log)
 	if err != nil {
-		return nil, fmt.Errorf("sasl.oauthbearer.jwks.endpoint.url: %w", err)
-	}
-	if err := keys.trust(v.String("sasl.oauthbearer.jwks.truststore.location")); err != nil {
-		return nil, fmt.Errorf("sasl.oauthbearer.jwks.truststore.location: %w", err)
+		return nil, err
 	}
 	return &Tokens{
 		keys: keys, claim: v.String("sasl.oauthbearer.sub.claim.name"), skew: time.Duration(v.Int("sasl.oauthbearer.clock.skew.seconds")) * time.Second,
