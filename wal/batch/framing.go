@@ -24,6 +24,8 @@ const (
 
 	lz4BlockSizeBits = 0x70
 	lz4Uncompressed  = 1 << 31
+	// lz4EmptyBlockLen is the length of a compressed block without content, which Java takes for the frame's end.
+	lz4EmptyBlockLen = 1
 )
 
 // hasUsualFraming tells whether consumers can read a valid batch, whose records have size bytes. The decoders
@@ -60,10 +62,14 @@ func isOneLZ4Frame(stream []byte) bool {
 	}
 
 	for at := lz4HeaderLen + optional(lz4ContentSize, lz4SizeLen); at+wordLen <= len(stream); {
-		length := int(binary.LittleEndian.Uint32(stream[at:]) &^ lz4Uncompressed)
+		word := binary.LittleEndian.Uint32(stream[at:])
+		length := int(word &^ lz4Uncompressed)
 		at += wordLen
 		if length == 0 {
 			return at+optional(lz4ContentChecksum, wordLen) == len(stream)
+		}
+		if word == lz4EmptyBlockLen {
+			return false
 		}
 		at += length + optional(lz4BlockChecksums, wordLen)
 	}

@@ -40,3 +40,13 @@ func TestAPooledLZ4DecoderForgetsLinkedBlocks(t *testing.T) {
 		t.Errorf("expected an error, found %q", text)
 	}
 }
+
+func TestAnLZ4FrameWithAnEmptyBlockIsUnusual(t *testing.T) {
+	// With the highest bit, the block is one uncompressed byte.
+	for highest, want := range map[byte]bool{0x80: true, 0: false} {
+		frame := []byte{0x04, 0x22, 0x4d, 0x18, lz4Independent, 0x40, 0, 1, 0, 0, highest, 0, 0, 0, 0, 0}
+		if found := isOneLZ4Frame(frame); found != want {
+			t.Errorf("the length's last byte %#x: expected %v, found %v", highest, want, found)
+		}
+	}
+}
