@@ -10,6 +10,17 @@ var ErrOvertakes = errors.New("partition: an earlier batch of the producer has n
 type gap struct {
 	epoch int16
 	first int32
+	at    int64 // unix ms
+}
+
+// givenUpMilli is the time after which a refused batch counts as given up if a later one comes. Its connection
+// holds later batches back for longer, and is then closed. On a new one, a client begins with its oldest batch.
+const givenUpMilli = 20_000
+
+// isRealAt tells whether a batch shows that nothing will fill the gap.
+func (g gap) isRealAt(found gap) bool {
+	givenUp := found.first > g.first && found.at-g.at >= givenUpMilli
+	return found.epoch == g.epoch && (found.first == g.first || givenUp)
 }
 
 // overtakes tells whether to refuse a batch that leaves a gap behind its producer's last one.
@@ -31,8 +42,8 @@ func (r *proposed) overtakes(p *part, pr *proposal, run *runningProducer, c *Pro
 		return false
 	}
 
-	found := gap{pr.epoch, pr.first}
-	if refused, known := r.refusedGaps[pr.producer]; known && refused == found {
+	found := gap{pr.epoch, pr.first, r.now}
+	if refused, known := r.refusedGaps[pr.producer]; known && refused.isRealAt(found) {
 		return false
 	}
 

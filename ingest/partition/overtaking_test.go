@@ -85,3 +85,13 @@ func TestARefusalOfAnEarlierTermDoesNotCount(t *testing.T) {
 		d.sendAll(k, sent{5, 0, 1, ErrOvertakes})
 	}
 }
+
+// With one retry and a record a minute, each batch would lose one attempt to a closed connection, and one to its gap.
+func TestAGapIsNotRefusedAgainBehindABatchThatWasGivenUp(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.create(k)
+	d.sendAll(k, sent{5, 0, 7, ErrOvertakes}, sent{5, 0, 8, ErrOvertakes}, sent{6, 0, 8, ErrOvertakes})
+
+	d.pass(givenUpMilli)
+	d.sendAll(k, sent{5, 0, 9, nil}, sent{6, 0, 7, ErrOvertakes})
+}
