@@ -71,10 +71,20 @@ On a broker's machine, --config gives the ID, the address and the certificate.`,
 			args = append(args, fmt.Sprint(own)) // an ID that was given stays the first
 		}
 
+		ctx := cmd.Context()
+		if wait && timeout > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, timeout+answerWithin)
+			defer cancel()
+		}
+
 		began := time.Now()
 		patient := func() bool { return wait && (timeout <= 0 || time.Since(began) < timeout) }
 		id := cli.Shown(args[0])
-		verdict, err := broker.mayStop(cmd.Context(), args[0], patient, cmd.ErrOrStderr())
+		verdict, err := broker.mayStop(ctx, args[0], patient, cmd.ErrOrStderr())
+		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return fmt.Errorf("do not stop broker %s now: the checks have not ended within --timeout; a slow credential_process needs a longer one", id)
+		}
 		if err != nil {
 			return err
 		}

@@ -98,8 +98,6 @@ type Station struct {
 	cluster recent[*Cluster]
 	sizes   recent[map[string]Size]
 	behind  recent[[]Lag]
-
-	reloaded recent[[]string]
 }
 
 // New makes a station that works until ctx ends.

@@ -26,29 +26,30 @@ type StopVerdict struct {
 
 // MayStop judges a broker's stop by a new survey, since another broker may have stopped a moment ago.
 // It returns false if the cluster has no such broker.
+//
+// Most refusals name only the first reasons that were found. One for the broker's own keys or certificates
+// names all, because an operator may have to restart the broker with new ones in spite of it.
 func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	c := s.cluster.fresh(s.survey)
 	verdict, known := othersCarryOn(s, c, id)
-	if !verdict.OK {
+	if !verdict.OK && !c.mayNeedRestart(id) {
 		return verdict, known
 	}
 
 	began := time.Now()
-	if reasons := lostByRestart(s, c, id); len(reasons) > 0 {
-		return StopVerdict{Reasons: reasons}, true
-	}
+	lost := lostByRestart(s, c, id)
 
 	// Another broker may have stopped while a slow source was asked for keys.
 	if time.Since(began) > recentFor {
-		return othersCarryOn(s, s.cluster.fresh(s.survey), id)
+		verdict, known = othersCarryOn(s, s.cluster.fresh(s.survey), id)
 	}
-	return verdict, true
+	return verdict.with(lost), known
 }
 
 // othersCarryOn judges whether the other brokers can do without one. c must be a new survey.
 func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (StopVerdict, bool) {
 	verdict, known := c.MayStop(id)
-	if !verdict.OK {
+	if !verdict.OK && !c.mayNeedRestart(id) {
 		return verdict, known
 	}
 
@@ -56,15 +57,28 @@ func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (StopVerdict, b
 	// So if one lacks anything now, a second survey must show that it has got that.
 	verdict, _ = caughtUpSince(c, c).MayStop(id)
 	if !verdict.OK && sleep.For(s.ctx, catchUpWithin) {
-		verdict, _ = caughtUpSince(c, s.cluster.fresh(s.survey)).MayStop(id)
+		c = caughtUpSince(c, s.cluster.fresh(s.survey))
+		verdict, _ = c.MayStop(id)
 	}
-	if !verdict.OK {
+	if !verdict.OK && !c.mayNeedRestart(id) {
 		return verdict, true
 	}
 
-	reasons := brokenLinks(s, linksNeededWithout(c, id))
-	reasons = append(reasons, etcdLostWith(s, c, id)...)
-	return StopVerdict{OK: len(reasons) == 0, Reasons: reasons}, true
+	verdict = verdict.with(brokenLinks(s, linksNeededWithout(c, id)))
+	return verdict.with(etcdLostWith(s, c, id)), true
+}
+
+// with adds reasons against a stop.
+func (v StopVerdict) with(reasons []string) StopVerdict {
+	v.OK = v.OK && len(reasons) == 0
+	v.Reasons = append(v.Reasons, reasons...)
+	return v
+}
+
+// mayNeedRestart tells whether a broker refuses its certificates, or is the only one that cannot use the store.
+func (c *Cluster) mayNeedRestart(id metadata.BrokerID) bool {
+	refuses := func(b Broker) bool { return b.ID == id && slices.ContainsFunc(b.Remarks, saysCertificatesRefused) }
+	return slices.ContainsFunc(c.Brokers, refuses) || slices.Equal(c.Store.FailsFor, []metadata.BrokerID{id})
 }
 
 // MayStop judges a broker's stop. It returns false if the cluster has no such broker.

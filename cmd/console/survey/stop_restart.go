@@ -16,11 +16,8 @@ import (
 // reloadWithin outlasts each reload's own deadline. The longest is for a credential_process.
 const reloadWithin = 75 * time.Second
 
-// reloadSharedFor lets a request that has waited for another's reload take its result, since there is no time for two.
-const reloadSharedFor = 100 * time.Millisecond
-
 var askReload = newQuestion("reload", reloadWithin+time.Second, func(s *Station, _ context.Context, _ struct{}) []string {
-	return s.reloaded.get(reloadSharedFor, func() []string { return reloadAll(s.ctx, s.o.Start.Reloads) })
+	return reloadAll(s.ctx, s.o.Start.Reloads)
 })
 
 // lostByRestart describes what a broker has and could not get again. A release before 0.4.0 does not try.

@@ -63,3 +63,26 @@ func TestASlowSourceOfKeysDelaysAVerdictAndDoesNotOutdateIt(t *testing.T) {
 		})
 	}
 }
+
+// The manual lets an operator restart a broker in spite of such a no, if it has no other reason.
+func TestANoForTheBrokersOwnKeysNamesAllOtherReasons(t *testing.T) {
+	for name, remarks := range map[string][]string{"keys": nil, "certificates": {"the previous certificates stay in use"}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := new(trio)
+			station := w.start(t)
+			report := station.o.Report()
+			report.Remarks = remarks
+			station.o.Report = func() Report { return report }
+			station.o.Start.Reloads = append(station.o.Start.Reloads, func(context.Context) error {
+				<-time.After(time.Minute)
+				w.refused = link{from: 2, to: 3}
+				return errors.New("no keys")
+			})
+
+			verdict, _ := station.MayStop(1)
+			if verdict.OK || len(verdict.Reasons) != len(remarks)+2 {
+				t.Errorf("%s: expected the remarks, the link and the keys as reasons, found %+v", name, verdict)
+			}
+		})
+	}
+}

@@ -77,7 +77,7 @@ spec:
           ports:
             - {name: kafka, containerPort: 9092}
             - {name: http, containerPort: 9644}
-          # A hook cannot forbid a stop. It delays it for half of the grace period at most.
+          # A hook cannot forbid a stop. It delays it for half of the grace period, and 15 s for a last request.
           lifecycle:
             preStop:
               exec:
