@@ -189,6 +189,9 @@ func Ask(ctx context.Context, client *kgo.Client) (report *controller.Report, er
 func (s *session) alter(op kadm.IncrementalOp, name, value string) error {
 	answers, err := kadm.NewClient(s.client).AlterBrokerConfigs(s.cmd.Context(), []kadm.AlterConfig{{Op: op, Name: name, Value: &value}})
 	for _, a := range answers {
+		if errors.Is(a.Err, kerr.ClusterAuthorizationFailed) {
+			return fmt.Errorf("setting %s: %w: it needs AlterConfigs on the cluster", name, cli.Refused(a.Err, a.ErrMessage))
+		}
 		if a.Err != nil {
 			return fmt.Errorf("setting %s: %w", name, cli.Refused(a.Err, a.ErrMessage))
 		}
