@@ -5,8 +5,10 @@ import (
 	"strings"
 )
 
+const javaLibrary = "apache-kafka-java"
+
 // pipeliningLibraries are parts of the names (KIP-511) of Java's client, our commands, and librdkafka with its bindings.
-var pipeliningLibraries = []string{"apache-kafka-java", "thermocline", "rdkafka", "confluent-kafka", "waterdrop"}
+var pipeliningLibraries = []string{javaLibrary, "thermocline", "rdkafka", "confluent-kafka", "waterdrop"}
 
 // pipelines tells a client library whose batches can overtake each other, and which retries them in order.
 //

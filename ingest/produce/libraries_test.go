@@ -62,3 +62,15 @@ func TestAProducerGoesOnWhenItHasGivenUpARefusedGap(t *testing.T) {
 		}
 	}
 }
+
+// If the partition has been away meanwhile, librdkafka's batch 8 may be failing at that other broker.
+func TestARetryOfLibrdkafkaDoesNotShowThatItHasGivenUp(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1))
+	row, w := s.Cluster.AddTopic("t", 1, nil), dialAs(t, s.Addr, "librdkafka")
+
+	for i, sequence := range []int32{8, 9, 9} {
+		if _, err := writeSequence(w, row, 0, sequence, 60_000); err != kerr.NotEnoughReplicas {
+			t.Fatalf("step %d: expected NOT_ENOUGH_REPLICAS, found %v", i, err)
+		}
+	}
+}

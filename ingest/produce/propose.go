@@ -92,13 +92,15 @@ func (h *Handler) propose(req *request, proposals []proposal) {
 type source struct {
 	number    uint64
 	pipelines bool
+	isJava    bool
 }
 
 // sourceOf describes a request's connection. Only its reader may ask.
 func (h *Handler) sourceOf(req *request) source {
 	c := req.conn
 	if c.source.number == 0 {
-		c.source = source{number: h.sources.Add(1), pipelines: pipelines(req.wire.Software())}
+		software := req.wire.Software()
+		c.source = source{number: h.sources.Add(1), pipelines: pipelines(software), isJava: software == javaLibrary}
 	}
 	return c.source
 }

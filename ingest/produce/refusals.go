@@ -162,8 +162,8 @@ func (r *refusals) check(s sequence, state *partition.Set, k partition.Key) erro
 
 // givenUp ends the refusal of a gap if its client has run out of retries for that batch.
 //
-// Say that batch 8 was refused for its gap, and 9 behind it. A client that retries in order sends 9 again
-// only behind 8, or when it is done with 8 and all before. s must have just arrived from such a client.
+// Say that batch 8 was refused for its gap, and 9 behind it. Java's client sends 9 again only when it is
+// done with 8 and all before. s must have just arrived from that client: librdkafka may have 8 at another broker.
 func (r *refusals) givenUp(s sequence) bool {
 	if r.empty() || s.transactional {
 		return false

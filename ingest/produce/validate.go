@@ -174,7 +174,7 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	msg := v.req.msg
 	config := v.h.o.Settings(target.Topic)
 	source := v.h.sourceOf(v.req)
-	pipelined := source.pipelines && !v.req.conn.refusals.givenUp(res.sequence)
+	gapIsReal := source.isJava && v.req.conn.refusals.givenUp(res.sequence)
 
 	b, err := onlyBatch(records, msg)
 	if err == nil {
@@ -200,7 +200,7 @@ func (v *validator) check(target *backend.Target, logStart int64, records []byte
 	v.h.count(b)
 
 	newEpoch := b.IsTransactional() && msg.Version >= implicitJoinVersion
-	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: source.number, Pipelined: pipelined}, nil
+	return partition.Produce{Key: target.Key, Batch: b, Info: info, NewEpoch: newEpoch, Source: source.number, Pipelined: source.pipelines && !gapIsReal}, nil
 }
 
 // onlyBatch returns the one batch that a partition of a request must hold.
