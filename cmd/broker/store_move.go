@@ -19,7 +19,7 @@ func withNextStore(ctx context.Context, c *config.Config, uploads, cold object.S
 	var nextCold object.Store
 	next, err := storeurl.Open(ctx, c.NextStore(), object.Options{MaxConns: uploadConns, Logger: log})
 	if err == nil {
-		nextCold, err = storeurl.Open(ctx, c.NextStore(), object.Options{MaxConns: c.ColdConns})
+		nextCold, err = storeurl.Open(ctx, c.NextStore(), object.Options{MaxConns: c.ColdConns, KeysOf: next})
 	}
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("store.next.url: %w", err), object.Close(uploads), object.Close(cold), object.Close(next))

@@ -63,7 +63,7 @@ func OpenStores(ctx context.Context, c config.Config, log *slog.Logger) (*Stores
 	if err != nil {
 		return nil, c.StoreError(err)
 	}
-	cold, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: c.ColdConns})
+	cold, err := storeurl.Open(ctx, c.Store(), object.Options{MaxConns: c.ColdConns, KeysOf: uploads})
 	if err != nil {
 		return nil, errors.Join(c.StoreError(err), object.Close(uploads))
 	}

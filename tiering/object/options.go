@@ -27,6 +27,9 @@ type Options struct {
 	PartsInFlight int
 	// Logger, if set, is told once of each fallback (see Adaptive), and of each failed renewal of keys.
 	Logger *slog.Logger
+	// KeysOf, if set, is an open store with the same address. Both then use one set of temporary keys,
+	// so that those of an idle client do not expire unnoticed.
+	KeysOf Store
 }
 
 // Limits of the protocol, and defaults.

@@ -48,16 +48,20 @@ const KeysAtStart = 10 * time.Second
 // LoadKeys waits a bounded time for a store's keys, if a program on this machine gives them. It is for those who
 // allow the store only a moment to respond. Whatever fails here is left for the next request to report.
 func LoadKeys(ctx context.Context, store object.Store, within time.Duration) {
-	s, isRemote := object.As[*Store](store)
-	if !isRemote {
-		return
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	if loader, ok := s.c.(interface{ LoadKeys(context.Context) }); ok {
+
+	if loader, ok := ClientOf(store).(interface{ LoadKeys(context.Context) }); ok {
 		loader.LoadKeys(ctx)
 	}
+}
+
+// ClientOf returns the adapter's client behind a store, or nil if that is not a remote one.
+func ClientOf(store object.Store) Client {
+	if s, isRemote := object.As[*Store](store); isRemote {
+		return s.c
+	}
+	return nil
 }
 
 // New returns a Store.

@@ -113,3 +113,23 @@ func TestAStartDoesNotWaitForSTS(t *testing.T) {
 	webIdentity(t, func(http.ResponseWriter, *http.Request) { t.Error("STS was asked") })
 	remote.LoadKeys(t.Context(), openEmpty(t, time.Minute), remote.KeysAtStart)
 }
+
+func TestTwoClientsCanShareTheirKeys(t *testing.T) {
+	runs := filepath.Join(t.TempDir(), "runs")
+	asProcess(t, "printf x >>'"+runs+`'; echo '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"secret"}'`)
+
+	first := openEmpty(t, time.Minute)
+	endpoint := *remote.ClientOf(first).(*client).api.Options().BaseEndpoint
+	second, err := Open(t.Context(), Config{Bucket: "bucket", Endpoint: endpoint, PathStyle: true}, object.Options{KeysOf: first})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = second.Close() }()
+
+	for _, store := range []object.Store{second, first} {
+		remote.LoadKeys(t.Context(), store, time.Minute)
+		if found, err := os.ReadFile(runs); string(found) != "x" {
+			t.Errorf("expected one run of the process, found %q, %v", found, err)
+		}
+	}
+}

@@ -92,6 +92,9 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 		cfg.Region = defaultRegion
 	}
 	cfg.Credentials = withKeySource(cfg.Credentials, o.Logger)
+	if other, ok := remote.ClientOf(o.KeysOf).(*client); ok {
+		cfg.Credentials = other.api.Options().Credentials
+	}
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}
 		so.Retryer = aws.NopRetryer{}
