@@ -92,6 +92,12 @@ func filledUp(place *backend.Placement, shards []metadata.ShardID, own metadata.
 	return slices.Concat(list, others)[:len(current)]
 }
 
+// undoesDecidedMove tells a request that the topic's row would take for a cancellation, although the partition has moved.
+func undoesDecidedMove(place *backend.Placement, row *metadata.Topic, p int32, replicas []int32) bool {
+	former := row.Stored().Shards[p]
+	return former != row.Shards[p] && (replicas == nil || slices.Equal(replicas, place.Of(former).Replicas))
+}
+
 // destination is the shard that a partition is to move to; 0 if it is to stay.
 func (s *topicHandler) destination(ctx context.Context, place *backend.Placement, row *metadata.Topic, p int32, replicas []int32) (metadata.ShardID, error) {
 	switch {
@@ -99,6 +105,8 @@ func (s *topicHandler) destination(ctx context.Context, place *backend.Placement
 		return 0, refuse(kerr.UnknownTopicOrPartition, fmt.Sprintf("the topic has no partition %d", p))
 	case replicas == nil && row.Wanted[p] == 0:
 		return 0, refuse(kerr.NoReassignmentInProgress, "no reassignment is in progress")
+	case undoesDecidedMove(place, row, p, replicas):
+		return 0, refuse(kerr.ReassignmentInProgress, "the partition has just moved: reassign it when that is no longer listed as in progress")
 	case replicas == nil || slices.Equal(replicas, place.Of(row.Shards[p]).Replicas):
 		return 0, nil
 	}

@@ -184,6 +184,18 @@ func TestMoveOutlivesTheMetadataStore(t *testing.T) {
 	if inRow() {
 		t.Error("the store was not away")
 	}
+
+	// The row would take both for a cancellation, and the partition would stay where it is now.
+	var former []int32
+	for _, id := range brokers[0].view.Cluster().Shard(brokers[0].view.Topic("t").Stored().Shards[0]).Brokers() {
+		former = append(former, int32(id))
+	}
+	for _, to := range [][]int32{nil, former} {
+		if err := reassign(t, adm, "t", 0, to...); !errors.Is(err, kerr.ReassignmentInProgress) {
+			t.Errorf("to %v: expected REASSIGNMENT_IN_PROGRESS, found %v", to, err)
+		}
+	}
+
 	store.brokers.Store(nil)
 	if err := brokers[0].view.WaitFor(ctx, inRow); err != nil {
 		t.Fatal(err)
