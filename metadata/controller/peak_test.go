@@ -111,14 +111,7 @@ func TestMovesThatARequestHasSkippedLeaveThePlan(t *testing.T) {
 	view, wishes := office.c.View, Wishes{Request: "now"}
 	office.c.Wishes = func() Wishes { return wishes }
 
-	err := metadata.WriteBalanced(ctx, store, office.fence, metadata.Balanced{Shards: len(shards), Pending: wishes.Request})
-	for id, load := range loads {
-		load.GrownFrom, load.Request = len(shards), wishes.Request
-		err = errors.Join(err, metadata.WriteLoad(ctx, store, id, metadata.Load{Partitions: load}))
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	tellLoadsFor(t, office, wishes.Request, loads)
 
 	expect := func(when string, planned bool) {
 		t.Helper()
@@ -141,4 +134,37 @@ func TestMovesThatARequestHasSkippedLeaveThePlan(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("with a new topic", true)
+}
+
+// The numbers are even, and no swap can relieve the first broker. Each request would pause producers for nothing.
+func TestARequestMovesNothingBesideAPartitionThatOutweighsAll(t *testing.T) {
+	shards, topics, loads := brokersWithRates([]int64{1300, 20}, []int64{40, 1}, []int64{40, 1})
+
+	ctx, store := context20(t), memory.New()
+	office := grownOffice(ctx, t, store, &growing{shards: shards, topics: topics})
+	view, wishes := office.c.View, Wishes{Request: "now"}
+
+	tellLoadsFor(t, office, wishes.Request, loads)
+	waitFor(ctx, t, view, "the loads", func(c *metadata.Cluster) bool { return toldLoads(c, view.Topics()) != nil })
+
+	if err := office.spread(ctx, view.Cluster(), &wishes, shards); err != nil {
+		t.Fatal(err)
+	}
+	if wanted := view.Topics()[0].Wanted; len(wanted) > 0 {
+		t.Errorf("expected no moves, found %v", wanted)
+	}
+}
+
+// tellLoadsFor writes a pending request to balance, and the loads that all leaders have measured for it.
+func tellLoadsFor(t *testing.T, office *Controller, request string, loads partitionLoads) {
+	ctx, store := t.Context(), office.c.Store
+
+	err := metadata.WriteBalanced(ctx, store, office.fence, metadata.Balanced{Shards: len(loads), Pending: request})
+	for id, load := range loads {
+		load.GrownFrom, load.Request = len(loads), request
+		err = errors.Join(err, metadata.WriteLoad(ctx, store, id, metadata.Load{Partitions: load}))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 }

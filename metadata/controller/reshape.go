@@ -179,7 +179,7 @@ func (c *Controller) spread(ctx context.Context, cl *metadata.Cluster, w *Wishes
 	}
 
 	var skipped []Flow
-	if byLoad && !cl.Grown() && loads.getWorse(moves, planned, topics) {
+	if byLoad && !cl.Grown() && len(moves) > 0 && (len(byNumber) == 0 || loads.getWorse(moves, planned, topics)) {
 		skipped = flows(byNumber, nil)
 		moves = loads.swapsAlone(planned, topics)
 	}

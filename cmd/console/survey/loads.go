@@ -43,7 +43,7 @@ func (c *Cluster) judgeLoads() {
 		if uneven {
 			c.find(Notice, "brokers", fmt.Sprintf("broker %d has taken %.1f times the mean of the brokers' writes for a quarter of an hour", b.ID, own/mean),
 				"`thermocline cluster balance` exchanges busy partitions for quieter ones, and keeps each topic spread over the brokers. "+
-					"If this notice is still there ten minutes later, run it again. If that moves nothing, and no replicas were placed by hand, "+
+					"If this notice is still there ten minutes later, run it again. If that does not help, and no replicas were placed by hand, "+
 					"give the busiest partition's topic more partitions, or its records other keys.")
 		}
 	}
