@@ -182,6 +182,11 @@ func isRefusal(err error) bool {
 		return false
 	}
 
+	// An empty response of STS is a proxy's or a broken server's. The SDK has no type for it.
+	if strings.Contains(err.Error(), "response did not contain credentials") {
+		return false
+	}
+
 	// The container's client names no operation in its errors.
 	var response interface{ HTTPStatusCode() int }
 	responded := errors.As(err, &response) || errors.As(err, new(*smithy.DeserializationError))

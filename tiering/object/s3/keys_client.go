@@ -15,6 +15,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go/logging"
 
 	"thermocline/tiering/object/remote"
 )
@@ -35,7 +36,11 @@ func keysClient(store *remote.Connections) []func(*config.LoadOptions) error {
 
 	// The SDK does not pass its client on to the container's endpoint.
 	toContainer := func(o *endpointcreds.Options) { o.HTTPClient = client }
-	return []func(*config.LoadOptions) error{config.WithHTTPClient(client), config.WithEndpointCredentialOptions(toContainer)}
+	return []func(*config.LoadOptions) error{
+		config.WithHTTPClient(client),
+		config.WithEndpointCredentialOptions(toContainer),
+		config.WithLogger(logging.Nop{}), // Its lines would break the format of the broker's log.
+	}
 }
 
 // loadConfig is config.LoadDefaultConfig with a credential_process that ends at its deadline. The SDK's kills

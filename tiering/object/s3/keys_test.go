@@ -120,6 +120,7 @@ func TestErrorsNameTheSourceOfKeys(t *testing.T) {
 	}{
 		"throttled":                      {sts: failWith(400, "Throttling"), kind: object.ErrUnavailable, words: away},
 		"failing":                        {sts: failWith(503, "ServiceUnavailable"), kind: object.ErrUnavailable, words: away},
+		"an empty response":              {sts: func(http.ResponseWriter, *http.Request) {}, kind: object.ErrUnavailable, words: away},
 		"behind a proxy":                 {sts: http.NotFound, kind: object.ErrUnavailable, words: away},
 		"slower than all":                {sts: neverRespond, timeout: 200 * time.Millisecond, kind: object.ErrUnavailable, words: away},
 		"without its IdP":                {sts: failWith(400, "IDPCommunicationError"), kind: object.ErrUnavailable, words: away},
