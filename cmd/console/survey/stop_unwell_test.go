@@ -1,0 +1,49 @@
+package survey
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// An operator may restart such a broker with new keys in spite of the no, if it has no other reason.
+func TestANoForTheOnlyBrokerWithoutTheStoreNamesAllOtherReasons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := trio{refused: link{from: 2, to: 3}}
+		station := w.start(t)
+		station.o.TryWrite = func(context.Context) error { return errors.New("denied") }
+
+		reasons := []string{"store is failing for broker 1", "broker 2 does not reach broker 3"}
+		if verdict, _ := station.MayStop(1); verdict.OK || !slices.EqualFunc(verdict.Reasons, reasons, strings.Contains) {
+			t.Errorf("expected the reasons %q, found %+v", reasons, verdict)
+		}
+	})
+}
+
+func TestABrokerThatIsNotReadyHasKeysToLoseToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		station := new(trio).start(t)
+		report := station.o.Report()
+		report.Reasons = []string{"it is catching up"}
+		station.o.Report = func() Report { return report }
+		station.o.Start.Reloads = append(station.o.Start.Reloads, func(context.Context) error { return errors.New("no keys") })
+
+		if verdict, _ := station.MayStop(1); verdict.OK || !slices.EqualFunc(verdict.Reasons, []string{"no keys"}, strings.Contains) {
+			t.Errorf("expected a no for its keys, found %+v", verdict)
+		}
+	})
+}
+
+func TestHalfOfTheReplicasAreTooFewForAStop(t *testing.T) {
+	for _, follows := range []bool{true, false} {
+		replicas := []Replica{{Broker: 1, Follows: true}, {Broker: 2, Follows: true}, {Broker: 3, Follows: true}, {Broker: 4, Follows: follows}}
+		c := &Cluster{Brokers: []Broker{{ID: 1}}, Shards: []Shard{{ID: 7, Replicas: replicas}}}
+
+		if verdict, _ := c.MayStop(1); verdict.OK != follows {
+			t.Errorf("the fourth replica is in sync: %v; expected a yes only then, found %+v", follows, verdict)
+		}
+	}
+}
