@@ -75,10 +75,10 @@ func (v StopVerdict) with(reasons []string) StopVerdict {
 	return v
 }
 
-// mayNeedRestart tells whether a broker refuses its certificates, or is the only one that cannot use the store.
+// mayNeedRestart tells whether a broker refuses its certificates, or cannot use the store.
 func (c *Cluster) mayNeedRestart(id metadata.BrokerID) bool {
 	refuses := func(b Broker) bool { return b.ID == id && slices.ContainsFunc(b.Remarks, saysCertificatesRefused) }
-	return slices.ContainsFunc(c.Brokers, refuses) || slices.Equal(c.Store.FailsFor, []metadata.BrokerID{id})
+	return slices.ContainsFunc(c.Brokers, refuses) || slices.Contains(c.Store.FailsFor, id)
 }
 
 // MayStop judges a broker's stop. It returns false if the cluster has no such broker.

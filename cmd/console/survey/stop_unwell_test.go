@@ -47,3 +47,13 @@ func TestHalfOfTheReplicasAreTooFewForAStop(t *testing.T) {
 		}
 	}
 }
+
+// Brokers mostly share a role, and lose it together.
+func TestEachBrokerWithoutTheStoreMayNeedARestart(t *testing.T) {
+	var c Cluster
+	c.Store.FailsFor = append(c.Store.FailsFor, 1, 2)
+
+	if !c.mayNeedRestart(1) || !c.mayNeedRestart(2) || c.mayNeedRestart(3) {
+		t.Error("expected all checks for brokers 1 and 2, and only for them")
+	}
+}
