@@ -83,7 +83,7 @@ false, and wait until it is done. Writers of a partition wait while it moves, us
 for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 
 If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
-ones are exchanged too, if that relieves the busiest broker.
+ones are exchanged too, if that is expected to relieve the busiest broker.
 The plan does not show that, since the loads are measured only now.
 Partitions stay uneven by number where even numbers would make the loads clearly uneven,
 but new brokers always get their share. Leaders move for their load only once it has

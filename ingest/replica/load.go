@@ -198,7 +198,7 @@ func partitionLoads(partitions []partition.Bounds, now time.Time, gauges ...gaug
 
 	loads := &metadata.PartitionLoads{Busy: map[string]map[int32]int64{}}
 	for i, b := range partitions {
-		if sum <= loadNoise || rates[i]*busyMax <= sum {
+		if sum <= controller.QuietShardRate || rates[i]*busyMax <= sum {
 			loads.Rest += rates[i]
 			continue
 		}
