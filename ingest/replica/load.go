@@ -186,8 +186,8 @@ func (g gauge) read(state *partition.Set) {
 	}
 }
 
-// partitionLoads measures each partition from the first gauge that has it. A shard with little
-// traffic has no busy partitions.
+// partitionLoads measures each partition from the first gauge that has it. It names the busy ones of a
+// quiet shard too: if they counted with its mean, each request to balance would move some anew.
 func partitionLoads(partitions []partition.Bounds, now time.Time, gauges ...gauge) *metadata.PartitionLoads {
 	rates := make([]int64, len(partitions))
 	var sum int64
@@ -198,7 +198,7 @@ func partitionLoads(partitions []partition.Bounds, now time.Time, gauges ...gaug
 
 	loads := &metadata.PartitionLoads{Busy: map[string]map[int32]int64{}}
 	for i, b := range partitions {
-		if sum <= controller.QuietShardRate || rates[i]*busyMax <= sum {
+		if rates[i]*busyMax <= sum {
 			loads.Rest += rates[i]
 			continue
 		}

@@ -34,8 +34,9 @@ func TestPartitionLoads(t *testing.T) {
 	if want := "&{0  map[t:map[0:300000 1:100000 3:200000]] 100}"; fmt.Sprint(got) != want {
 		t.Errorf("expected %s, found %v", want, got)
 	}
-	if got := partitionLoads(partitions, time.Unix(1000, 0), at(0, 5e5, 0, 0)); len(got.Busy) > 0 {
-		t.Errorf("a shard with little traffic has busy partitions: %v", got)
+	got = partitionLoads(partitions, time.Unix(1000, 0), at(0, 5e5, 0, 0))
+	if want := "&{0  map[t:map[0:3000 1:1000]] 1}"; fmt.Sprint(got) != want {
+		t.Errorf("a shard with little traffic: expected %s, found %v", want, got)
 	}
 }
 

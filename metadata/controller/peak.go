@@ -1,10 +1,6 @@
 package controller
 
-import (
-	"maps"
-
-	"thermocline/metadata"
-)
+import "thermocline/metadata"
 
 // getWorse tells whether some moves would make the loads clearly less even. A broker may lead
 // few partitions for a good reason: it has given a shard away, since one of its own is busy.
@@ -17,26 +13,13 @@ func (loads partitionLoads) getWorse(moves []Relocation, shards []*metadata.Shar
 // swapsAlone evens the loads as far as that leaves each shard its number of partitions.
 func (loads partitionLoads) swapsAlone(shards []*metadata.Shard, topics []*metadata.Topic) []Relocation {
 	placed := destinations(topics)
-	swapBusy(shards, topics, placed, loads.withoutQuietShards())
+	swapBusy(shards, topics, placed, loads)
 
 	swaps := relocations(topics, placed)
 	if (1+rateNoise/2)*peakLoad(swaps, shards, topics, loads) > peakLoad(nil, shards, topics, loads) {
 		return nil // They would not relieve the busiest broker.
 	}
 	return swaps
-}
-
-// QuietShardRate is the bytes a second up to which a shard's leader names no busy partitions.
-const QuietShardRate = 16 << 10
-
-// withoutQuietShards leaves out the loads that are too small to be told by partition. At such a shard's mean,
-// its idle partitions would seem worth a move, in each request anew.
-func (loads partitionLoads) withoutQuietShards() partitionLoads {
-	kept := maps.Clone(loads)
-	maps.DeleteFunc(kept, func(_ metadata.ShardID, told *metadata.PartitionLoads) bool {
-		return len(told.Busy) == 0 && told.Rest <= QuietShardRate
-	})
-	return kept
 }
 
 // peakLoad is how many times the mean load the busiest broker leads after some moves.
