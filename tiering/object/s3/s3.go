@@ -97,6 +97,7 @@ func Open(ctx context.Context, c Config, o object.Options) (*remote.Store, error
 	}
 	api := s3.NewFromConfig(cfg, func(so *s3.Options) {
 		so.HTTPClient = &http.Client{Transport: transport}
+		so.HTTPSignerV4 = uncachedSigner{escapeOnce}
 		so.Retryer = aws.NopRetryer{}
 		so.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		so.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
@@ -180,8 +181,7 @@ func (c *client) Sign(r *http.Request) (*http.Request, error) {
 	if err != nil {
 		return nil, failed(err)
 	}
-	return r, v4.NewSigner().SignHTTP(r.Context(), keys, r, r.Header.Get("X-Amz-Content-Sha256"), "s3", c.region, time.Now(),
-		func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
+	return r, v4.NewSigner().SignHTTP(r.Context(), keys, r, r.Header.Get("X-Amz-Content-Sha256"), "s3", c.region, time.Now(), escapeOnce)
 }
 
 // CreateBucket implements remote.Client.
