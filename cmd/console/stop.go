@@ -83,7 +83,7 @@ On a broker's machine, --config gives the ID, the address and the certificate.`,
 		id := cli.Shown(args[0])
 		verdict, err := broker.mayStop(ctx, args[0], patient, cmd.ErrOrStderr())
 		if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return fmt.Errorf("do not stop broker %s now: the checks have not ended within --timeout; a slow credential_process needs a longer one", id)
+			return fmt.Errorf("do not stop broker %s now: the checks have not ended within --timeout; give it more time, or see `thermocline status`", id)
 		}
 		if err != nil {
 			return err

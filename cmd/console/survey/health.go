@@ -144,7 +144,7 @@ func judgeSilentLeaders(c *Cluster) {
 	}
 
 	if len(shards) > 0 {
-		c.find(Critical, "brokers", fmt.Sprintf("it is not known whether partitions in %s take writes: their followers hear %s, and this broker gets no response from there",
+		c.find(Critical, "brokers", fmt.Sprintf("it is not known whether partitions in %s take writes: their followers have last heard %s, and this broker gets no response from there",
 			named("shard", shards), named("broker", leaders)), "Ask there, with `thermocline status --config FILE` on that machine. Check whether it runs, and whether its peer port can be reached from here."+c.linkCauses(leaders...))
 	}
 }

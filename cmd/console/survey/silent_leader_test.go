@@ -18,7 +18,7 @@ func TestALeaderThatOnlyItsFollowersHear(t *testing.T) {
 	c.judgeLeaders()
 	judgeSilentLeaders(c)
 
-	for i, want := range []string{"There is no leader for shards 5, 7 and 8", "It is not known whether partitions in shard 6 take writes: their followers hear broker 2"} {
+	for i, want := range []string{"There is no leader for shards 5, 7 and 8", "It is not known whether partitions in shard 6 take writes: their followers have last heard broker 2"} {
 		if len(c.Findings) != 2 || c.Findings[i].Level != Critical || !strings.HasPrefix(c.Findings[i].What, want) {
 			t.Errorf("expected the critical finding %q, found %+v", want, c.Findings)
 		}

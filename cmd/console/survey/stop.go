@@ -31,9 +31,13 @@ type StopVerdict struct {
 // names all, because an operator may have to restart the broker with new ones in spite of it.
 func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 	c := s.cluster.fresh(s.survey)
-	verdict, known := othersCarryOn(s, c, id)
-	if !verdict.OK && !c.mayNeedRestart(id) {
-		return verdict, known
+	if _, known := c.MayStop(id); !known {
+		return StopVerdict{}, false
+	}
+
+	verdict, settled := othersCarryOn(s, c, id)
+	if settled {
+		return verdict, true
 	}
 
 	began := time.Now()
@@ -41,16 +45,19 @@ func (s *Station) MayStop(id metadata.BrokerID) (StopVerdict, bool) {
 
 	// Another broker may have stopped while a slow source was asked for keys.
 	if time.Since(began) > recentFor {
-		verdict, known = othersCarryOn(s, s.cluster.fresh(s.survey), id)
+		verdict, _ = othersCarryOn(s, s.cluster.fresh(s.survey), id)
 	}
-	return verdict.with(lost), known
+	return verdict.with(lost), true
 }
 
 // othersCarryOn judges whether the other brokers can do without one. c must be a new survey.
-func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (StopVerdict, bool) {
-	verdict, known := c.MayStop(id)
-	if !verdict.OK && !c.mayNeedRestart(id) {
-		return verdict, known
+// A refusal is settled if no operator may pass over it, so that further checks would only delay it.
+func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (verdict StopVerdict, settled bool) {
+	isSettled := func() bool { return !verdict.OK && !c.mayNeedRestart(id) }
+
+	verdict, _ = c.MayStop(id)
+	if isSettled() {
+		return verdict, true
 	}
 
 	// A replica counts as in sync for some seconds after it has fallen behind, however far.
@@ -60,12 +67,13 @@ func othersCarryOn(s *Station, c *Cluster, id metadata.BrokerID) (StopVerdict, b
 		c = caughtUpSince(c, s.cluster.fresh(s.survey))
 		verdict, _ = c.MayStop(id)
 	}
-	if !verdict.OK && !c.mayNeedRestart(id) {
+	if isSettled() {
 		return verdict, true
 	}
 
 	verdict = verdict.with(brokenLinks(s, linksNeededWithout(c, id)))
-	return verdict.with(etcdLostWith(s, c, id)), true
+	verdict = verdict.with(etcdLostWith(s, c, id))
+	return verdict, isSettled()
 }
 
 // with adds reasons against a stop.

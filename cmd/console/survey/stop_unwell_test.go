@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // An operator may restart such a broker with new keys in spite of the no, if it has no other reason.
@@ -56,4 +57,29 @@ func TestEachBrokerWithoutTheStoreMayNeedARestart(t *testing.T) {
 	if !c.mayNeedRestart(1) || !c.mayNeedRestart(2) || c.mayNeedRestart(3) {
 		t.Error("expected all checks for brokers 1 and 2, and only for them")
 	}
+}
+
+func TestAFaultThatOnlyTheSecondSurveyFindsHidesNoOtherReason(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		station := new(trio).start(t)
+		station.o.Start.Reloads = append(station.o.Start.Reloads, func(context.Context) error { return errors.New("no keys") })
+
+		// The first survey finds a follower behind. The second finds it caught up, and the certificates refused.
+		later, began := station.o.Report(), time.Now()
+		first := Report{Led: slices.Clone(later.Led)}
+		first.Led[0].Replicas = slices.Clone(first.Led[0].Replicas)
+		first.Led[0].Replicas[1] = Replica{Broker: 2, Follows: true, Match: 1, Behind: 1}
+		later.Remarks = []string{"the previous certificates stay in use"}
+		station.o.Report = func() Report {
+			if time.Since(began) < catchUpWithin {
+				return first
+			}
+			return later
+		}
+
+		reasons := []string{"refused the certificates", "no keys"}
+		if verdict, _ := station.MayStop(1); !slices.EqualFunc(verdict.Reasons, reasons, strings.Contains) {
+			t.Errorf("expected the reasons %q, found %+v", reasons, verdict)
+		}
+	})
 }
