@@ -97,10 +97,15 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 		plan := *s.report
 		plan.Waits = "" // what holds up this request is told while it waits
 		plan.Planned = append(plan.Planned, plan.Skipped...)
-		if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
-			return err
+
+		// Only the loads tell whether nothing needs to move.
+		planWaits := *wait && isEmptyPlan(&plan)
+		if !planWaits {
+			if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
+				return err
+			}
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "That plan goes by the numbers of partitions. Busy partitions are exchanged too, as far as that helps against uneven loads.")
+		fmt.Fprintln(cmd.ErrOrStderr(), "The plan goes by the numbers of partitions. Busy partitions are exchanged too, as far as that helps against uneven loads.")
 
 		request := time.Now().UTC().Format(time.RFC3339Nano)
 		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
@@ -111,6 +116,9 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 			seen.add(r, r.Answered != before)
 			if r.Answered == before {
 				return cmp.Or(r.Waits, left(r), "shards are being placed, and their loads measured"), nil
+			}
+			if planWaits && left(r) == "" && !seen.moved() {
+				return "", printPlan(cmd.OutOrStdout(), &plan)
 			}
 			return left(r), nil
 		})

@@ -24,6 +24,9 @@ func (o *outcome) add(r *controller.Report, answered bool) {
 	}
 }
 
+// moved tells whether anything is known to have moved.
+func (o *outcome) moved() bool { return o.othersMoved || o.loadsKnown && !o.unmoved }
+
 func (o *outcome) print(out io.Writer) {
 	if o.unmoved && !o.othersMoved {
 		_, _ = fmt.Fprintln(out, "No partition was moved.")

@@ -39,14 +39,21 @@ func etcdMembers(r *controller.Report) (members []metadata.BrokerID) {
 	return members
 }
 
+func replicasMove(r *controller.Report) bool {
+	return slices.ContainsFunc(r.Shards, func(s controller.ShardReport) bool { return s.Joining != metadata.NoBroker })
+}
+
+func isEmptyPlan(r *controller.Report) bool {
+	return len(r.Steps)+len(r.Planned) == 0 && !replicasMove(r) && !slices.ContainsFunc(r.Moving, isUnderWay)
+}
+
 func printPlan(out io.Writer, r *controller.Report) error {
-	joining := slices.ContainsFunc(r.Shards, func(s controller.ShardReport) bool { return s.Joining != metadata.NoBroker })
-	if len(r.Steps)+len(r.Planned) == 0 && !joining && !slices.ContainsFunc(r.Moving, isUnderWay) {
+	if isEmptyPlan(r) {
 		_, err := fmt.Fprintln(out, "Nothing needs to move.")
 		return err
 	}
 	header := "Shards stay where they are."
-	if joining {
+	if replicasMove(r) {
 		header = "Replicas are moving: see thermocline cluster status."
 	}
 	if len(r.Steps) > 0 {
