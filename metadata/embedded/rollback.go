@@ -222,7 +222,10 @@ func (s *Server) running(found []peer) []peer {
 // committed is the highest index that the store or a member that serves knows to be committed.
 func (s *Server) committed(ctx context.Context) (index uint64) {
 	if s.c.Committed != nil {
+		waiting := s.Waiting()
+		s.wait("this member asks the object store whether its log is current, for which it needs the store's keys")
 		index = s.c.Committed(ctx, s.memory.Cluster, removedMembers(s.c.DataDir))
+		s.wait("%s", waiting)
 	}
 
 	running := s.running(s.c.look(ctx))
