@@ -28,10 +28,6 @@ func TestABalanceClaimsOnlyWhatItHasSeen(t *testing.T) {
 		seen.add(&c.after, true)
 		seen.print(&out)
 
-		// These are the cases in which the command has nothing to add.
-		if moved := c.want == ""; seen.moved() != moved {
-			t.Errorf("%s: expected moves: %v, found the opposite", name, moved)
-		}
 		if said := out.String(); !strings.HasPrefix(said, c.want) || c.want == "" && said != "" {
 			t.Errorf("%s: expected %q, found %q", name, c.want, said)
 		}

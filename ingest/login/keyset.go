@@ -39,7 +39,7 @@ const (
 )
 
 // keySet has an issuer's public keys (RFC 7517). They are read again by the login that finds
-// them old, or that names a key which they lack. If that fails, those of before stay.
+// them old, or whose token none of them has signed. If that fails, those of before stay.
 type keySet struct {
 	from *url.URL
 	keep time.Duration
@@ -110,20 +110,24 @@ func keysClient(authorities *x509.CertPool) *http.Client {
 	}}
 }
 
-// named returns the keys with an id, or all for a token that names none. Who names a key
-// that is there does not wait for another's reading.
-func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
-	find := func() []jose.JSONWebKey {
-		return slices.DeleteFunc(slices.Clone(*s.keys.Load()), func(k jose.JSONWebKey) bool { return id != "" && k.KeyID != id })
+// has tells whether one of the keys fits. If one that is there does, it does not wait for another's reading.
+func (s *keySet) has(ctx context.Context, fits func(jose.JSONWebKey) bool) bool {
+	former := s.keys.Load()
+	found := slices.ContainsFunc(*former, fits)
+	find := func() bool {
+		if keys := s.keys.Load(); keys != former {
+			return slices.ContainsFunc(*keys, fits)
+		}
+		return found
 	}
-	found := find()
-	if len(found) == 0 {
+
+	if !found {
 		s.reading.Lock()
 	} else if !s.reading.TryLock() {
 		return found
 	}
 
-	if time.Since(s.tried) < keysPause || len(found) > 0 && time.Since(s.read) < s.keep {
+	if time.Since(s.tried) < keysPause || found && time.Since(s.read) < s.keep {
 		s.reading.Unlock()
 		return find()
 	}
@@ -136,7 +140,7 @@ func (s *keySet) named(ctx context.Context, id string) []jose.JSONWebKey {
 	}()
 
 	var enough <-chan time.Time
-	if len(found) > 0 && s.unavailable.Load() {
+	if found && s.unavailable.Load() {
 		enough = time.After(knownKeyWait)
 	}
 	select {

@@ -23,9 +23,9 @@ func TestAReadingOutlivesTheLoginThatBeganIt(t *testing.T) {
 
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	keys.named(ended, "key")
+	keys.has(ended, named("key"))
 
-	if found := keys.named(t.Context(), "key"); len(found) != 1 {
+	if found := keys.has(t.Context(), named("key")); !found {
 		t.Errorf("expected the key for the next login, found %v", found)
 	}
 }

@@ -55,7 +55,7 @@ func testIssuerWithoutKeys(t *testing.T, response string) {
 
 	away.Store(true)
 	expect("before any login", nil, nil)
-	keys.named(t.Context(), "key")
+	keys.has(t.Context(), named("key"))
 	expect("with no keys to lose", nil, errNoKeys)
 
 	away.Store(false)

@@ -9,7 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/go-jose/go-jose/v4"
 
@@ -82,12 +84,39 @@ func TestAKnownKeyDoesNotWaitOutASilentIssuer(t *testing.T) {
 	keys.keys.Store(&[]jose.JSONWebKey{{KeyID: "known"}})
 	keys.unavailable.Store(true)
 
-	if found := keys.named(t.Context(), "known"); len(found) != 1 || keys.reading.TryLock() {
+	if found := keys.has(t.Context(), named("known")); !found || keys.reading.TryLock() {
 		t.Fatalf("expected the key before the request has failed, found %v", found)
 	}
 
 	close(release)
-	if found := keys.named(t.Context(), "other"); len(found) != 0 || keys.tried.IsZero() {
+	if found := keys.has(t.Context(), named("other")); found || keys.tried.IsZero() {
 		t.Errorf("expected no other key, once the request has failed, found %v", found)
+	}
+}
+
+func named(id string) func(jose.JSONWebKey) bool {
+	return func(k jose.JSONWebKey) bool { return k.KeyID == id }
+}
+
+func TestANewKeyUnderTheFormerIDCountsAtOnce(t *testing.T) {
+	var current atomic.Pointer[logintest.Issuer]
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(current.Load().Keys()) }))
+	defer server.Close()
+
+	former, next := logintest.NewIssuer(t, "key"), logintest.NewIssuer(t, "key")
+	file := former.Settings()
+	file["sasl.oauthbearer.jwks.endpoint.url"] = server.URL
+	tokens := newTokens(t, file)
+
+	for i, issuer := range []*logintest.Issuer{former, next} {
+		current.Store(issuer)
+		tokens.keys.tried = time.Time{} // as after keysPause
+
+		if _, _, err := tokens.verify(t.Context(), issuer.Token("bob", nil)); err != nil {
+			t.Errorf("key %d: expected a login, found %v", i, err)
+		}
+	}
+	if _, _, err := tokens.verify(t.Context(), former.Token("bob", nil)); err == nil {
+		t.Error("expected a refusal for the withdrawn key, found a login")
 	}
 }

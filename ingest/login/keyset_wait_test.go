@@ -28,7 +28,7 @@ func TestALoginInDoubtWaitsForTheWholeReading(t *testing.T) {
 			keys.keys.Store(&[]jose.JSONWebKey{{KeyID: "known"}})
 			keys.unavailable.Store(c.failedBefore)
 
-			keys.named(t.Context(), c.key)
+			keys.has(t.Context(), named(c.key))
 			if !keys.reading.TryLock() {
 				t.Errorf("%s: expected the reading to have ended, found it under way", name)
 			}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
@@ -57,8 +56,10 @@ func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires t
 	var claims jwt.Claims
 	var all map[string]any
 	token, err := jwt.ParseSigned(raw, signatures)
-	signed := err == nil && slices.ContainsFunc(t.keys.named(ctx, token.Headers[0].KeyID), func(k jose.JSONWebKey) bool {
-		return (k.Algorithm == "" || k.Algorithm == token.Headers[0].Algorithm) && token.Claims(k, &claims, &all) == nil
+	signed := err == nil && t.keys.has(ctx, func(k jose.JSONWebKey) bool {
+		header := token.Headers[0]
+		named := header.KeyID == "" || header.KeyID == k.KeyID
+		return named && (k.Algorithm == "" || k.Algorithm == header.Algorithm) && token.Claims(k, &claims, &all) == nil
 	})
 	user, _ = all[t.claim].(string)
 	fault := t.fault(&claims)
