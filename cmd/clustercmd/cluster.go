@@ -82,8 +82,8 @@ func balanceCommand(c *cli.Cluster) *cobra.Command {
 false, and wait until it is done. Writers of a partition wait while it moves, usually
 for less than a second. cluster.balance.pause.ms.per.minute throttles it.
 
-If a broker takes a fifth more writes than the mean, or partitions move anyway, busy
-ones are exchanged too, if that is expected to relieve the busiest broker.
+If a broker takes a fifth more writes than the mean and over 1 kB/s, or partitions move
+anyway, busy ones are exchanged too, if that is expected to relieve the busiest broker.
 The plan does not show that, since the loads are measured only now.
 Partitions stay uneven by number where even numbers would make the loads clearly uneven,
 but new brokers always get their share. Leaders move for their load only once it has
@@ -99,7 +99,7 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 		plan.Planned = append(plan.Planned, plan.Skipped...)
 
 		// Only the loads tell whether nothing needs to move.
-		planWaits := *wait && isEmptyPlan(&plan)
+		planWaits := isEmptyPlan(&plan)
 		if !planWaits {
 			if err := printPlan(cmd.OutOrStdout(), &plan); err != nil {
 				return err
@@ -117,7 +117,7 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 			if r.Answered == before {
 				return cmp.Or(r.Waits, left(r), "shards are being placed, and their loads measured"), nil
 			}
-			if planWaits && left(r) == "" && !seen.moved() {
+			if planWaits && left(r) == "" && seen.neededNothing() {
 				return "", printPlan(cmd.OutOrStdout(), &plan)
 			}
 			return left(r), nil

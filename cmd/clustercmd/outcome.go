@@ -24,11 +24,11 @@ func (o *outcome) add(r *controller.Report, answered bool) {
 	}
 }
 
-// moved tells whether anything is known to have moved.
-func (o *outcome) moved() bool { return o.othersMoved || o.loadsKnown && !o.unmoved }
+// neededNothing tells that the loads were measured, and nothing has moved.
+func (o *outcome) neededNothing() bool { return o.unmoved && !o.othersMoved }
 
 func (o *outcome) print(out io.Writer) {
-	if o.unmoved && !o.othersMoved {
+	if o.neededNothing() {
 		_, _ = fmt.Fprintln(out, "No partition was moved.")
 	}
 	if o.uneven {

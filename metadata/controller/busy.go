@@ -32,6 +32,8 @@ var openings = []pass{
 const (
 	// unevenAbove is from where on a request to balance goes by the loads. Less may be chance, since they are those of a minute or two.
 	unevenAbove = 1.2
+	// idleBelow is the bytes a second of a broker below which its load is no reason to move anything.
+	idleBelow = 1000
 	// rateNoise is the share by which the rates of equally busy partitions may differ. That is worth no new route.
 	rateNoise = 0.1
 	// swapsPerShard bounds the work of a pass.
@@ -123,7 +125,7 @@ func (loads partitionLoads) areUneven(shards []*metadata.Shard) bool {
 	}
 
 	for _, rate := range led {
-		if float64(rate) > unevenAbove*float64(total)/float64(len(led)) {
+		if rate >= idleBelow && float64(rate) > unevenAbove*float64(total)/float64(len(led)) {
 			return true
 		}
 	}

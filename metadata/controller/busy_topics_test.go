@@ -120,15 +120,19 @@ func TestARequestToBalanceAsksForTheLoads(t *testing.T) {
 // Rates that are measured over a minute differ by chance.
 func TestOnlyAClearlyUnevenLoadCountsForARequest(t *testing.T) {
 	shards := grown(t, brokers(3), 3).Shards
-	for first, want := range map[int64]bool{100: false, 140: false, 200: true} {
+	for first, want := range map[int64]bool{10_000: false, 14_000: false, 20_000: true} {
 		loads := partitionLoads{}
 		for _, s := range shards {
-			loads[s.ID] = &metadata.PartitionLoads{Rest: 100}
+			loads[s.ID] = &metadata.PartitionLoads{Rest: 10_000}
 		}
 		loads[1] = &metadata.PartitionLoads{Busy: map[string]map[int32]int64{"t": {0: first}}}
 
 		if loads.areUneven(shards) != want {
-			t.Errorf("one shard has %d, and five have 100: expected that this is uneven: %v", first, want)
+			t.Errorf("one shard has %d, and five have 10000: expected that this is uneven: %v", first, want)
 		}
+	}
+
+	if (partitionLoads{1: {Rest: 5}}).areUneven(shards) {
+		t.Error("expected a few bytes in an idle cluster to be no reason for moves")
 	}
 }
