@@ -146,6 +146,11 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 		return failure
 	}
 
+	// A file of keys wins over the environment, so the advice below would not help.
+	if errors.Is(err, remote.ErrKeys) {
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: err}
+	}
+
 	// The SDK turns to the instance's role when it finds nothing else, also where there is no such thing.
 	if s.service == "" || s.service == serviceInstance && !hadKeys {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY: %w", err)}

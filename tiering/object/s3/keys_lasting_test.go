@@ -2,6 +2,8 @@ package s3
 
 import (
 	"context"
+	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -30,4 +32,14 @@ func TestKeysWithoutAnEndAreNotRenewed(t *testing.T) {
 			t.Errorf("expected one run of the process, found %d", n)
 		}
 	})
+}
+
+func TestAMissingFileOfKeysIsNotBlamedOnTheEnvironment(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "keys")
+	source := withKeySource(aws.NewCredentialsCache(keysFile(file)), nil)
+
+	_, err := source.Retrieve(t.Context())
+	if err == nil || !strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "set AWS_ACCESS_KEY_ID") {
+		t.Errorf("expected an error about the file alone, found %v", err)
+	}
 }
