@@ -27,6 +27,8 @@ import (
 // pollEvery is the pause between two looks at how far something has come.
 const pollEvery = 500 * time.Millisecond
 
+const planCaveat = "The plan goes by the numbers of partitions. `thermocline cluster balance` also measures\ntheir loads, and may exchange busy ones."
+
 // Command is `thermocline cluster`.
 func Command() *cobra.Command {
 	var c cli.Cluster
@@ -45,11 +47,21 @@ the object store is never copied. To take a broker out: thermocline broker drain
 MB/S is a rough mean of an earlier five minutes, and 0 at first.
 'thermocline status' has the current rates.`
 
-	cmd.AddCommand(
-		status,
-		showCommand(&c, "plan", "Show what balancing would move, and move nothing", printPlan),
-		balanceCommand(&c),
-	)
+	cmd.AddCommand(status, planCommand(&c), balanceCommand(&c))
+	return cmd
+}
+
+func planCommand(c *cli.Cluster) (cmd *cobra.Command) {
+	cmd = showCommand(c, "plan", "Show what balancing would move, and move nothing", func(out io.Writer, r *controller.Report) error {
+		err := printPlan(out, r)
+		if isEmptyPlan(r) {
+			printWaits(cmd.ErrOrStderr(), r)
+		}
+
+		cmd.PrintErrln(planCaveat)
+		return err
+	})
+	cmd.Long = cmd.Short + ".\n\n" + planCaveat
 	return cmd
 }
 
@@ -105,12 +117,17 @@ partition outweighs the others. 'thermocline status' then has a notice from 1.5 
 				return err
 			}
 		}
-		fmt.Fprintln(cmd.ErrOrStderr(), "The plan goes by the numbers of partitions. Busy partitions are exchanged too, as far as that helps against uneven loads.")
+		fmt.Fprintln(cmd.ErrOrStderr(), planCaveat)
 
 		request := time.Now().UTC().Format(time.RFC3339Nano)
-		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil || !*wait {
+		if err := s.alter(kadm.SetConfig, settings.BalanceRequest, request); err != nil {
 			return err
 		}
+		if !*wait {
+			cmd.PrintErrln("Balancing is requested. The cluster carries it out in the background, when it can.")
+			return nil
+		}
+
 		before, seen := s.report.Answered, outcome{othersMoved: len(plan.Steps) > 0}
 		err := s.await("The cluster is balanced.", func(r *controller.Report) (string, error) {
 			seen.add(r, r.Answered != before)

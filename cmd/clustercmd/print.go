@@ -65,10 +65,14 @@ func printPlan(out io.Writer, r *controller.Report) error {
 	}
 	printFlows(t, r.Moving, "waiting")
 	printFlows(t, r.Planned, "planned")
-	if r.Waits != "" {
-		fmt.Fprintf(t, "\nThe cluster does not balance itself now: %s.\n", r.Waits)
-	}
+	printWaits(t, r)
 	return t.Flush()
+}
+
+func printWaits(out io.Writer, r *controller.Report) {
+	if r.Waits != "" {
+		_, _ = fmt.Fprintf(out, "\nThe cluster does not balance itself now: %s.\n", r.Waits)
+	}
 }
 
 func printFlows(t io.Writer, flows []controller.Flow, before metadata.MovePhase) {
