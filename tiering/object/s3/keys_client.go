@@ -62,6 +62,7 @@ func loadConfig(ctx context.Context, load []func(*config.LoadOptions) error, opt
 			o.Client = sts.New(client.Options(), func(o *sts.Options) {
 				o.Credentials = bounded
 				o.HTTPSignerV4 = uncachedSigner{}
+				o.AuthSchemes = nil // The copied ones hold the former signer.
 			})
 		}
 	}
