@@ -48,6 +48,8 @@ func NewTokens(ctx context.Context, v *settings.Values, log *slog.Logger) (*Toke
 	}, nil
 }
 
+var errMalformedClaims = errors.New("invalid_token: the token has malformed claims: expected JSON with text for iss, sub, aud and jti, and numbers for exp, nbf and iat")
+
 // verify returns whose a token is, and until when. Its errors have nothing of the token.
 func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires time.Time, err error) {
 	if t == nil {
@@ -59,15 +61,19 @@ func (t *Tokens) verify(ctx context.Context, raw string) (user string, expires t
 	signed := err == nil && t.keys.has(ctx, func(k jose.JSONWebKey) bool {
 		header := token.Headers[0]
 		named := header.KeyID == "" || header.KeyID == k.KeyID
-		return named && (k.Algorithm == "" || k.Algorithm == header.Algorithm) && token.Claims(k, &claims, &all) == nil
+		return named && (k.Algorithm == "" || k.Algorithm == header.Algorithm) && token.Claims(k) == nil
 	})
+	if signed && token.UnsafeClaimsWithoutVerification(&claims, &all) != nil {
+		return "", time.Time{}, errMalformedClaims
+	}
+
 	user, _ = all[t.claim].(string)
 	fault := t.fault(&claims)
 	switch {
 	case !signed && err == nil && t.keys.unavailable.Load():
 		return "", time.Time{}, fmt.Errorf("invalid_token: %w", ErrKeysUnavailable)
 	case !signed:
-		fault = "is not a JWT that one of the issuer's keys has signed"
+		fault = "is not a JWT that one of the issuer's keys has signed, as far as this broker has read them"
 	case strings.TrimSpace(user) == "" || len(user) > maxNameBytes:
 		fault = "has no user's name in its claim " + t.claim
 	case fault == "":

@@ -31,6 +31,8 @@ func TestTokensThatAreRefused(t *testing.T) {
 		{"another audience", with("aud", "mail")},
 		{"another audience", with("aud", nil)},
 		{"no user's name", with("sub", nil)},
+		{"malformed claims", with("sub", 7)},
+		{"malformed claims", with("exp", "soon")},
 		{"not a JWT", ""},
 		{"not a JWT", bobs[0] + "." + roots[1] + "." + bobs[2]},
 		{"not a JWT", text([]byte(`{"alg":"none"}`)) + "." + roots[1] + "."},
