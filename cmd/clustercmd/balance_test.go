@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -60,6 +61,35 @@ func TestOnlyTheLoadsTellThatNothingNeedsToMove(t *testing.T) {
 		if said := balanceOutput(t, controller.Report{}, c.after); said != c.want {
 			t.Errorf("%s: expected %q, found %q", name, c.want, said)
 		}
+	}
+}
+
+func TestAWaitEndsWhenItsRightIsWithdrawn(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+
+	var code int16
+	cluster.ControlKey(kmsg.IncrementalAlterConfigs.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		code = kerr.ClusterAuthorizationFailed.Code
+		return r.ResponseKind(), nil, true
+	})
+	cluster.ControlKey(kmsg.ListPartitionReassignments.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		response := r.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
+		response.ErrorCode = code
+		response.UnknownTags.Set(controller.ReportTag, []byte("{}"))
+		return response, nil, true
+	})
+
+	cmd := Command()
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(io.Discard)
+	cmd.SetArgs([]string{"balance", "--bootstrap-server", cluster.ListenAddrs()[0]})
+	if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), "needs Describe") {
+		t.Errorf("expected an error that names the right, found %v", err)
 	}
 }
 

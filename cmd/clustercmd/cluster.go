@@ -101,7 +101,8 @@ Partitions stay uneven by number where even numbers would make the loads clearly
 but new brokers always get their share. Leaders move for their load only once it has
 been uneven for some minutes.
 "Balanced" means that these moves are done. The loads can still be uneven, as where one
-partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.`,
+partition outweighs the others. 'thermocline status' then has a notice from 1.5 times the mean.
+One run makes only a few exchanges from each broker, so a second one can help.`,
 		Args: cobra.NoArgs,
 	}
 	wait := waitFlag(cmd)
@@ -198,6 +199,9 @@ func Ask(ctx context.Context, client *kgo.Client) (report *controller.Report, er
 	if err != nil {
 		return nil, err
 	}
+	if resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code {
+		return nil, fmt.Errorf("%w: it needs Describe on the cluster", cli.Refused(kerr.ClusterAuthorizationFailed, ""))
+	}
 	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return nil, cli.Refused(err, "")
 	}
@@ -237,6 +241,10 @@ func (s *session) await(done string, left func(*controller.Report) (string, erro
 		case <-tick.C:
 		}
 		report, err := Ask(ctx, s.client)
+		if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			return fmt.Errorf("the cluster continues in the background, but asking for its progress failed: %w", err)
+		}
+
 		now := fmt.Sprintf("no response: %v", err) // the controller may be changing
 		if err == nil {
 			if now, err = left(report); err != nil {
