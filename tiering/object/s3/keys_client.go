@@ -58,9 +58,11 @@ func loadConfig(ctx context.Context, load []func(*config.LoadOptions) error, opt
 
 	// The process may give the keys with which a role is assumed.
 	beforeRole := func(o *stscreds.AssumeRoleOptions) {
-		if client, ok := o.Client.(*sts.Client); ok && isProcess(client.Options().Credentials) {
+		if client, ok := o.Client.(*sts.Client); ok {
 			o.Client = sts.New(client.Options(), func(o *sts.Options) {
-				o.Credentials = bounded
+				if isProcess(o.Credentials) {
+					o.Credentials = bounded
+				}
 				o.HTTPSignerV4 = uncachedSigner{}
 				o.AuthSchemes = nil // The copied ones hold the former signer.
 			})
