@@ -161,6 +161,9 @@ type check struct {
 
 func (c *check) report(err error, format string, args ...any) {
 	said := fmt.Sprintf(format, args...)
+	if errors.Is(err, context.DeadlineExceeded) && len(c.keys) > 0 {
+		said = "a request got no response in time" // That tells nothing of the store's rules or permissions.
+	}
 	if err != nil {
 		c.wrong = append(c.wrong, fmt.Errorf("%s: %w", said, err))
 		return

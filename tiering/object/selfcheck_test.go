@@ -80,3 +80,16 @@ func TestSelfCheckGivesAWrongResultNoSecondChance(t *testing.T) {
 		t.Errorf("expected the one overwrite to be reported, found %v", problems)
 	}
 }
+
+type slowListing struct{ object.Store }
+
+func (slowListing) List(_ context.Context, prefix, _ string, _ func(object.Info) bool) error {
+	return object.NewError("list", prefix, object.ErrUnavailable, context.DeadlineExceeded)
+}
+
+func TestSelfCheckBlamesNoPermissionForATimeout(t *testing.T) {
+	err := errors.Join(object.SelfCheck(t.Context(), slowListing{memory.New(memory.Options{})})...)
+	if !errors.Is(err, object.ErrUnavailable) || strings.Contains(err.Error(), "permission") {
+		t.Errorf("expected a store that is unavailable, and no other cause, found %v", err)
+	}
+}
