@@ -108,6 +108,18 @@ func toldLoads(c *metadata.Cluster, topics []*metadata.Topic) partitionLoads {
 	return loads
 }
 
+// releasesWithoutLoads do not tell the loads of partitions. The state version does not show that.
+var releasesWithoutLoads = []string{"0.1.0", "0.2.0", "0.3.0"}
+
+// loadsStayUntold tells whether a broker of such a release is to lead partitions, so that waiting is useless.
+func loadsStayUntold(c *metadata.Cluster, topics []*metadata.Topic) bool {
+	return slices.ContainsFunc(c.Shards, func(s *metadata.Shard) bool {
+		home := c.Broker(s.Home)
+		isThere := func(t *metadata.Topic) bool { return slices.Contains(t.Shards, s.ID) }
+		return home != nil && slices.Contains(releasesWithoutLoads, home.Version) && slices.ContainsFunc(topics, isThere)
+	})
+}
+
 // areUneven tells whether a broker leads more than unevenAbove times the mean load.
 func (loads partitionLoads) areUneven(shards []*metadata.Shard) bool {
 	led, total := map[metadata.BrokerID]int64{}, int64(0)

@@ -223,6 +223,9 @@ func (c *Controller) awaitLoads(cl *metadata.Cluster, topics []*metadata.Topic) 
 	if loads := toldLoads(cl, topics); loads != nil {
 		return loads, true
 	}
+	if !cl.Grown() && loadsStayUntold(cl, topics) {
+		return nil, true
+	}
 
 	wait := loadsWait
 	if !cl.Grown() {

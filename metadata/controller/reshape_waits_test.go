@@ -58,6 +58,21 @@ func TestARequestWaitsLongerThanLeadersMeasure(t *testing.T) {
 	}
 }
 
+// A script that asks again after a time limit would never get its response.
+func TestARequestDoesNotWaitForTheLoadsOfAnOlderRelease(t *testing.T) {
+	for version, want := range map[string]bool{"0.3.0": true, "0.4.0": false} {
+		g := newGrowing(t, 1, 3, 1, 6, evenLoad)
+		c := g.cluster(3)
+		c.Balanced = metadata.Balanced{Shards: len(c.Shards), Pending: "now"}
+		c.Brokers[2].Version = version
+
+		office := &Controller{c: Config{Now: func() time.Time { return time.Unix(1e9, 0) }}}
+		if _, ready := office.awaitLoads(c, g.topics); ready != want {
+			t.Errorf("beside %s: expected to go on at once: %v, found %v", version, want, ready)
+		}
+	}
+}
+
 func TestTheLoadsOfAnEarlierRequestAreNotReportedAsKnown(t *testing.T) {
 	ctx, store := context20(t), memory.New()
 	office := grownOffice(ctx, t, store, newGrowing(t, 1, 3, 1, 6, evenLoad))
