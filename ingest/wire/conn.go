@@ -31,6 +31,12 @@ type conn struct {
 	failure  sync.Once
 	hungUp   atomic.Bool
 
+	hangingUp sync.Once
+	// served tells that more than a greeting was answered.
+	served atomic.Bool
+	// isolated tells a hang-up of Server.HangUp from that of a stop.
+	isolated atomic.Bool
+
 	pipeline pipeline
 	writer   writer
 	async    chan struct{} // slots of Request.Go
@@ -73,9 +79,11 @@ func (c *conn) fail(err error) {
 
 // hangUp has long polls answer at once, and the reader stop.
 func (c *conn) hangUp() {
-	c.hungUp.Store(true)
-	c.cancel()
-	c.nc.SetReadDeadline(time.Unix(1, 0))
+	c.hangingUp.Do(func() {
+		c.hungUp.Store(true)
+		c.cancel()
+		c.nc.SetReadDeadline(time.Unix(1, 0))
+	})
 }
 
 // drop closes the connection at once, whatever has yet to leave.

@@ -29,6 +29,7 @@ func newReader(c *conn) *reader {
 // loop reads and dispatches requests until the connection ends.
 func (c *reader) loop() {
 	defer c.pipeline.close()
+	defer c.discardUnread()
 	if err := c.greet(); err != nil {
 		c.fail(err)
 		return

@@ -182,8 +182,9 @@ func (s *Server) forget(c *conn) {
 func (s *Server) HangUp(age time.Duration) {
 	for _, c := range s.conns.list() {
 		if c.hungUp.Load() {
-			reset(c.nc) // the answer that it waits for may be its first
+			c.abandon()
 		} else if time.Since(c.opened) >= age {
+			c.isolated.Store(true)
 			c.hangUp()
 		}
 	}

@@ -22,8 +22,8 @@ type writer struct {
 	files        []*io.SectionReader // for the nil slices in bufs
 	size, stored int
 	aborted      error
-	// broken: a write has failed. answered: more than a greeting was answered.
-	broken, answered bool
+	// broken: a write has failed.
+	broken bool
 }
 
 // loop sends answers in order until the pipeline is closed and empty, or the
@@ -47,7 +47,7 @@ func (w *writer) loop() {
 		c.pipeline.written()
 	}
 	c.cancel()
-	if !w.answered && c.hungUp.Load() {
+	if !c.served.Load() && c.hungUp.Load() {
 		reset(c.nc)
 		return
 	}
@@ -77,7 +77,9 @@ func (w *writer) tryWrite() bool {
 // dispose gives back all that the taken requests hold.
 func (w *writer) dispose() {
 	for _, r := range w.taken {
-		w.answered = w.answered || !greeting(r.api.Key)
+		if !w.conn.served.Load() && !greeting(r.api.Key) {
+			w.conn.served.Store(true)
+		}
 		r.dispose()
 		w.conn.unanswered.Add(-1)
 		w.conn.srv.stats.keys[r.api.Key].unanswered.Add(-1)
