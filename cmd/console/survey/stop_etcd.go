@@ -1,9 +1,11 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"slices"
 
 	"thermocline/metadata"
@@ -52,7 +54,7 @@ func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID)
 	for _, m := range members {
 		if m.Broker != stopping && !m.Learner && m.ClientAddr != "" {
 			dials++
-			go func() { results <- tryPort(ctx, m.ClientAddr) }()
+			go func() { results <- cmp.Or(tryPort(ctx, m.ClientAddr), tryName(ctx, m.ClientAddr)) }()
 		}
 	}
 
@@ -64,6 +66,19 @@ func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID)
 		why = max(why, err.Error()) // The same each time, or `--wait` would print it anew.
 	}
 	return why
+}
+
+// tryName asks the name servers as etcd's client does. Unlike tryPort, that remembers no address.
+func tryName(ctx context.Context, addr string) error {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return err
+	}
+
+	if _, err := net.DefaultResolver.LookupHost(ctx, host); err != nil {
+		return fmt.Errorf("the name server (DNS) has given no address for %s within %v", host, quick)
+	}
+	return nil
 }
 
 func tryPort(ctx context.Context, addr string) error {
