@@ -151,7 +151,7 @@ func unreachable(ctx context.Context, s *observe.Status) []Finding {
 				return
 			}
 			if s.MetadataStale { // nobody could have noted its death
-				found[i] = []Finding{Found("cluster", Warning, "broker %d does not respond: %v", b.Broker, err).Do(startIt)}
+				found[i] = []Finding{Found("cluster", Warning, "broker %d does not respond: %v", b.Broker, err).Do("if it runs, check the network and the name servers (DNS); otherwise " + startIt)}
 				return
 			}
 			found[i] = []Finding{Found("clients", Warning, "broker %d runs, but a client on this machine does not reach it: %v", b.Broker, err).

@@ -105,6 +105,9 @@ func (c *Controller) Drained(id metadata.BrokerID) bool {
 func (c *Controller) Report() Report {
 	cl, topics, w := c.c.View.Cluster(), c.c.View.Topics(), c.c.Wishes()
 	g, waits := c.goal(cl, topics, &w)
+	if !c.c.View.Health().Healthy {
+		waits = "the metadata store (etcd) does not respond, or is full"
+	}
 	g.Even = true
 	steps, shards := Plan(cl, g)
 	r := Report{

@@ -76,7 +76,7 @@ func (c *Controller) goal(cl *metadata.Cluster, topics []*metadata.Topic, w *Wis
 		case !b.Alive && len(cl.Replicas(b.Replica)) > 0:
 			waits = fmt.Sprintf("broker %d is down and has replicas: start it, or drain it once another broker runs that can take them and their shards have leaders", b.ID)
 		case since < calmAfter && !asked && waits == "":
-			waits = fmt.Sprintf("a broker has come or gone within the last %v", calmAfter)
+			waits = fmt.Sprintf("a broker has come or gone within the last %v, or etcd has just come back", calmAfter)
 		}
 	}
 	switch {
