@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"os/exec"
 	"time"
@@ -24,9 +25,14 @@ import (
 // That is 15 s of the SDK's minute.
 const processWaitShare = 4
 
+// keysDialTimeout is shared among a name's addresses. With the SDK's 30 s, a silent first address would take
+// all of keysTimeout. It outlasts the 5 s that a silent name server costs.
+const keysDialTimeout = 6 * time.Second
+
 // keysClient has the SDK ask for keys with a deadline, and trust the store's authorities there too.
 func keysClient(store *remote.Connections) []func(*config.LoadOptions) error {
 	client := awshttp.NewBuildableClient().WithTimeout(keysTimeout)
+	client = client.WithDialerOptions(func(d *net.Dialer) { d.Timeout = keysDialTimeout })
 
 	// Keys are seldom asked for. A connection of HTTP/2 that has died meanwhile would be used again after each time-out.
 	client = client.WithTransportOptions(func(t *http.Transport) { t.DisableKeepAlives = true })
