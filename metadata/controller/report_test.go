@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +20,9 @@ func TestAReportTellsThatItIsStale(t *testing.T) {
 			<-time.After(8 * time.Second)
 			if age := n.ctl.Report().StaleSeconds; (age > 0) != away {
 				t.Errorf("store away: %v; stale for %d s", away, age)
+			}
+			if waits := n.ctl.Report().Waits; strings.Contains(waits, "does not respond") != away {
+				t.Errorf("store away: %v; balancing waits since %q", away, waits)
 			}
 		}
 	})

@@ -54,7 +54,7 @@ func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID)
 	for _, m := range members {
 		if m.Broker != stopping && !m.Learner && m.ClientAddr != "" {
 			dials++
-			go func() { results <- cmp.Or(tryPort(ctx, m.ClientAddr), tryName(ctx, m.ClientAddr)) }()
+			go func() { results <- tryPort(ctx, m.ClientAddr) }()
 		}
 	}
 
@@ -68,7 +68,7 @@ func tryEtcdWithout(s *Station, ctx context.Context, stopping metadata.BrokerID)
 	return why
 }
 
-// tryName asks the name servers as etcd's client does. Unlike tryPort, that remembers no address.
+// tryName asks the name servers as etcd does. Unlike the transport, that remembers no address.
 func tryName(ctx context.Context, addr string) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -81,10 +81,11 @@ func tryName(ctx context.Context, addr string) error {
 	return nil
 }
 
+// tryPort tells whether etcd could connect to a member. Its dial also finds out a silent name server for the next try.
 func tryPort(ctx context.Context, addr string) error {
 	conn, err := transport.DialTCP(ctx, addr)
 	if err != nil {
 		return err
 	}
-	return conn.Close()
+	return cmp.Or(conn.Close(), tryName(ctx, addr))
 }
