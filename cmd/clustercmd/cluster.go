@@ -27,7 +27,7 @@ import (
 // pollEvery is the pause between two looks at how far something has come.
 const pollEvery = 500 * time.Millisecond
 
-const planCaveat = "The plan goes by the numbers of partitions. `thermocline cluster balance` also measures\ntheir loads, and may exchange busy ones."
+const planCaveat = "The plan goes by the numbers of partitions. `thermocline cluster balance` also measures\ntheir loads, and may exchange busy ones. The plan changes when a broker comes or returns."
 
 // Command is `thermocline cluster`.
 func Command() *cobra.Command {
