@@ -208,6 +208,9 @@ func (b *Broker) Remarks() []string {
 	} else if age := h.Stale(time.Now()); age > 0 {
 		age = min(age, time.Since(h.LastFull)).Round(time.Second)
 		out = append(out, fmt.Sprintf("broker %d: the metadata store has not responded for %v: no topic can be created or changed", b.ID, age))
+		if hosts := transport.UnresolvedHosts(); len(hosts) > 0 {
+			out = append(out, fmt.Sprintf("broker %d: the last look-up of %s has failed: check the name servers (DNS), which etcd may need too", b.ID, strings.Join(hosts, ", ")))
+		}
 	}
 	if err := b.Store.Reader.DiskError(); err != nil {
 		out = append(out, fmt.Sprintf("broker %d: the cache on the disk is out of use, and old records are read from the store: check cold.disk.dir: %v", b.ID, err))

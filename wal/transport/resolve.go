@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -36,6 +37,22 @@ var systemResolver = resolver{lookup: net.DefaultResolver.LookupIPAddr}
 // DialTCP connects to a port of another broker. While name servers fail, it takes the last known addresses.
 func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
 	return systemResolver.dial(ctx, addr)
+}
+
+// UnresolvedHosts lists those for which DialTCP goes by old addresses, since their last look-up has failed.
+func UnresolvedHosts() []string { return systemResolver.unresolved() }
+
+func (r *resolver) unresolved() (hosts []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	for host, h := range r.hosts {
+		if h.err != nil && len(h.addresses) > 0 {
+			hosts = append(hosts, host)
+		}
+	}
+	slices.Sort(hosts)
+	return hosts
 }
 
 type resolvedHost struct {
