@@ -128,6 +128,8 @@ func (c *Cluster) judgeLeaders() {
 		do = fmt.Sprintf("First ask %s, with `thermocline status --config FILE` on that machine: if that shows leaders, mend this broker's network instead. %s", named("broker", needed), do)
 	} else if unseen {
 		what += ", unless their brokers run and have only lost etcd"
+	} else if len(needed) > 0 && canElect {
+		what += ", unless a broker that counts as down still leads, and has only lost etcd"
 	}
 	c.find(Critical, "brokers", what, do+c.linkCauses(members...))
 }

@@ -24,3 +24,16 @@ func TestALeaderThatOnlyItsFollowersHear(t *testing.T) {
 		}
 	}
 }
+
+// Its clients are served for some seconds after its lease has lapsed.
+func TestABrokerWithoutALeaseMayStillLead(t *testing.T) {
+	c := &Cluster{
+		Brokers: []Broker{{ID: 1, State: Ready}, {ID: 2, State: Ready}, {ID: 3, State: Away}},
+		Shards:  []Shard{{ID: 7, Leader: metadata.NoBroker, Replicas: []Replica{{Broker: 1}, {Broker: 2}, {Broker: 3}}}},
+	}
+
+	c.judgeLeaders()
+	if len(c.Findings) != 1 || !strings.Contains(c.Findings[0].What, "still leads") {
+		t.Errorf("expected a finding that allows for such a leader, found %+v", c.Findings)
+	}
+}
