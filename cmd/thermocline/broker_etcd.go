@@ -139,7 +139,8 @@ func awaitEtcd(ctx context.Context, node *embedded.Node, id int32, log *slog.Log
 			return ctx.Err()
 		case errors.Is(err, embedded.ErrInUse):
 			return fmt.Errorf("node.id %d is in use by the broker whose etcd responds at %s, as etcd.initial.cluster says: "+
-				"give this one another number, or stop that one first", id, node.Addr())
+				"give this one another number, or stop that one first. "+
+				"If brokers have just changed addresses, DNS may lead to another one: then keep the number, and start again once DNS is right", id, node.Addr())
 		case !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}

@@ -160,6 +160,9 @@ func (s *Server) join(ctx context.Context, found []peer, alone bool) (members st
 			return "", err
 		}
 	}
+	if err := s.c.checkDistinct(ctx, now.Members); err != nil {
+		return "", err
+	}
 	var rest []string
 	in := false
 	for _, m := range now.Members {
