@@ -187,7 +187,7 @@ func (s *Server) begin(ctx context.Context, ec *embed.Config) (*embed.Etcd, erro
 			}
 			result <- r
 		}()
-		r.e, r.err = embed.StartEtcd(ec)
+		r.e, r.err = startEtcd(ec)
 	}()
 	select {
 	case r := <-result:
