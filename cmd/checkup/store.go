@@ -45,7 +45,7 @@ func Store(ctx context.Context, s object.Store) []Finding {
 	case err != nil:
 		return []Finding{wrong.Do("check store.url, the credentials, and that they may put, get, list and delete")}
 	}
-	good := Found("store", OK, "%s does all that a broker relies on; a small PUT takes %v", s, took.Round(100*time.Microsecond))
+	good := Found("store", OK, "%s does all that a broker relies on; a small PUT takes %v, with any wait for DNS and keys", s, took.Round(100*time.Microsecond))
 	return slices.Concat([]Finding{good}, skew("the store", time.UnixMilli(info.ModifiedUnixMilli), asked), ofNotices(object.Fallbacks(s)), bucket(ctx, s))
 }
 
