@@ -66,6 +66,8 @@ func (f *ailingFile) ReadAt(p []byte, at int64) (int, error) {
 
 // rot damages the first value of a partition on the device, and has the page cache give the file up.
 func (d *onDisk) rot(ref format.PartitionRef) {
+	d.unlock()
+
 	first := d.shard.Partition(ref).Batches[0]
 	for _, name := range d.files() {
 		contents, err := os.ReadFile(name)
@@ -151,4 +153,5 @@ func (d *onDisk) roll() {
 	before := d.r.Stats().Disk.Written
 	d.must(s.Roll(background(d.t)))
 	eventually(d.t, "the segment is in the cache", func() bool { return d.r.Stats().Disk.Written > before })
+	tieringtest.KeepInPageCache(d.t, d.dir)
 }

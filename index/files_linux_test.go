@@ -32,6 +32,8 @@ type onDisk struct {
 	dir string
 	fs  vfs.FS
 	r   *index.Reader
+	// unlock lets the kernel give up the pages of the first three segments.
+	unlock func()
 }
 
 // sealOnDisk writes two partitions, with transactions, gaps and changes of epoch among batches of about a size.
@@ -71,6 +73,8 @@ func sealOn(t *testing.T, size int, mount func(dir string) vfs.FS) *onDisk {
 		}
 		eventually(t, "the segment is in the cache", written)
 	}
+
+	d.unlock = tieringtest.KeepInPageCache(t, d.dir)
 	return d
 }
 
@@ -285,6 +289,7 @@ func TestFilesOfAnEarlierStartAreChecked(t *testing.T) {
 // The disk may have damaged what the page cache has given up.
 func TestEvictedPagesAreChecked(t *testing.T) {
 	d := sealOnDisk(t, 20_000)
+	d.unlock()
 	for _, name := range d.files() {
 		f, err := os.Open(name)
 		d.must(err)

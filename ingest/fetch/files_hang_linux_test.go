@@ -43,8 +43,11 @@ func (f *slowFile) Close() error {
 }
 
 func TestAFileThatClosesSlowlyHoldsUpNoOtherColdRead(t *testing.T) {
-	fs := &closingSlowly{FS: vfs.OS(t.TempDir()), responds: make(chan struct{})}
-	s, row, cold := startWithFiles(t, fs)
+	fs := &closingSlowly{responds: make(chan struct{})}
+	s, row, cold := startWithFiles(t, func(dir string) vfs.FS {
+		fs.FS = vfs.OS(dir)
+		return fs
+	})
 	defer close(fs.responds)
 
 	ask(dial(t, s.Addr), patientFetch(12, row, 0))

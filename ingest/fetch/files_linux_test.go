@@ -46,7 +46,7 @@ func (c *pageCached) Read(ctx context.Context, req index.ReadRequest) (*index.Da
 func (c *pageCached) sent() int64 { return c.reader.Stats().Disk.Sent }
 
 // tierIntoFiles uploads a topic's tail, and keeps its first partition in a cache on the disk. No client may have connected yet.
-func tierIntoFiles(t *testing.T, s *testServer, row *metadata.Topic, fs vfs.FS) *pageCached {
+func tierIntoFiles(t *testing.T, s *testServer, row *metadata.Topic, mount func(dir string) vfs.FS) *pageCached {
 	replica := s.Cluster.Replicas[row.Shards[0]]
 	replica.Tier(t, s.Cold)
 	v, _ := replica.Set.View(keyOf(row))
@@ -55,9 +55,10 @@ func tierIntoFiles(t *testing.T, s *testServer, row *metadata.Topic, fs vfs.FS) 
 		t.Fatal(err)
 	}
 
+	dir := t.TempDir()
 	store := memory.New(memory.Options{})
 	c := &pageCached{Cold: s.Cold, shard: tieringtest.New(1), ref: v.Ref}
-	c.reader = index.NewReader(store, index.Options{Cluster: "c", Disk: index.DiskOptions{FS: fs, Dir: ".", Bytes: 1 << 30, Lease: time.Hour}})
+	c.reader = index.NewReader(store, index.Options{Cluster: "c", Disk: index.DiskOptions{FS: mount(dir), Dir: ".", Bytes: 1 << 30, Lease: time.Hour}})
 	t.Cleanup(c.reader.Close)
 	eventually(t, "the cache is open", func() bool { return c.reader.Stats().Disk.Limit > 0 })
 
@@ -79,20 +80,21 @@ func tierIntoFiles(t *testing.T, s *testServer, row *metadata.Topic, fs vfs.FS) 
 		t.Fatal(err)
 	}
 	eventually(t, "the segment is in the cache", func() bool { return c.reader.Stats().Disk.Written > 0 })
+	tieringtest.KeepInPageCache(t, dir)
 
 	s.Partitions.Cold = c
 	return c
 }
 
 // startWithFiles serves a topic of two partitions. The first has four batches in files, and the second one in the store.
-func startWithFiles(t *testing.T, fs vfs.FS) (*testServer, *metadata.Topic, *pageCached) {
+func startWithFiles(t *testing.T, mount func(dir string) vfs.FS) (*testServer, *metadata.Topic, *pageCached) {
 	s := startServer(t, ingesttest.NewCluster(1), nil)
 	row := s.Cluster.AddTopic("files", 2, nil)
 	for _, letter := range []string{"a", "b", "c", "d"} {
 		fill(t, s, row, 0, strings.Repeat(letter, fileBatchBytes))
 	}
 	fill(t, s, row, 1, "other")
-	return s, row, tierIntoFiles(t, s, row, fs)
+	return s, row, tierIntoFiles(t, s, row, mount)
 }
 
 func patientFetch(version int16, row *metadata.Topic, offsets ...int64) *kmsg.FetchRequest {
@@ -102,7 +104,7 @@ func patientFetch(version int16, row *metadata.Topic, offsets ...int64) *kmsg.Fe
 }
 
 func TestResponsesWithFilesFollowEachOtherOnAConnection(t *testing.T) {
-	s, row, cold := startWithFiles(t, vfs.OS(t.TempDir()))
+	s, row, cold := startWithFiles(t, vfs.OS)
 	w := dial(t, s.Addr)
 
 	for version := int16(minVersion); version <= maxVersion; version++ {
@@ -121,7 +123,7 @@ func TestResponsesWithFilesFollowEachOtherOnAConnection(t *testing.T) {
 }
 
 func TestAFetchThatSharesFilesKeepsToItsOwnLimit(t *testing.T) {
-	s, row, cold := startWithFiles(t, vfs.OS(t.TempDir()))
+	s, row, cold := startWithFiles(t, vfs.OS)
 
 	// This fetch holds its read while it waits for more.
 	greedy := patientFetch(12, row, 0)
@@ -154,7 +156,7 @@ func TestAResponseWithFilesNamesItsAbortedTransactions(t *testing.T) {
 			}
 		}
 	}
-	cold := tierIntoFiles(t, s, row, vfs.OS(t.TempDir()))
+	cold := tierIntoFiles(t, s, row, vfs.OS)
 
 	// The larger goes first: a fetch may still share the read of the one before it, and gets no more than that has.
 	w := dial(t, s.Addr)

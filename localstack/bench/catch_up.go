@@ -14,6 +14,7 @@ import (
 
 	"thermocline/localstack/processes"
 	"thermocline/wal/sleep"
+	"thermocline/wal/vfs"
 )
 
 // Consumers that are behind. The records come at a rate that leaves the disk time for a cache.
@@ -181,7 +182,7 @@ func (r catchUpRows) inPageCache(ctx context.Context, t *target, reads func() er
 
 	var refused error
 	err := t.eachRecordFile(ctx, func(f *os.File) (err error) {
-		unlock, failed := lockInPageCache(f)
+		unlock, failed := vfs.LockInPageCache(f)
 		unlocks = append(unlocks, unlock)
 		if failed != nil {
 			refused = failed

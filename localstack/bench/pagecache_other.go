@@ -8,5 +8,3 @@ import (
 )
 
 func outOfPageCache(*os.File) error { return errors.ErrUnsupported }
-
-func lockInPageCache(*os.File) (unlock func(), _ error) { return func() {}, errors.ErrUnsupported }

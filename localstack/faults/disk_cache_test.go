@@ -17,6 +17,7 @@ import (
 
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
+	"thermocline/tiering/tieringtest"
 )
 
 // TestDiskCache follows the files of a broker's cache through crashes, damage and an erasure.
@@ -39,7 +40,9 @@ func TestDiskCache(t *testing.T) {
 	sound := readFiles(t, dir)
 
 	t.Log("what was just uploaded is sent from the page cache")
+	unlock := tieringtest.KeepInPageCache(t, dir)
 	must(t, compare(ctx, cl, e))
+	unlock()
 	if runtime.GOOS == "linux" {
 		must(t, metricReaches(c.HTTP(0), "thermocline_cold_disk_sent_bytes_total", records))
 	}

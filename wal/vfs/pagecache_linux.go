@@ -95,3 +95,17 @@ func (o *osFile) Stamp() (Stamp, error) {
 
 // SyscallConn implements syscall.Conn, for sendfile.
 func (o *osFile) SyscallConn() (syscall.RawConn, error) { return o.raw, nil }
+
+// LockInPageCache reads a file into the page cache, and keeps it there until unlock. It needs CAP_IPC_LOCK, or a high `ulimit -l`.
+func LockInPageCache(f *os.File) (unlock func(), _ error) {
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return func() {}, err
+	}
+
+	mapped, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return func() {}, err
+	}
+	return func() { _ = unix.Munmap(mapped) }, unix.Mlock(mapped) // Munmap fails only for what is not mapped.
+}
