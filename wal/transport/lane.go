@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/raft/v3/raftpb"
-
 	"thermocline/wal/internal/fair"
 	"thermocline/wal/nonblock"
 	"thermocline/wal/sleep"
@@ -147,8 +145,7 @@ func (l *lane) enqueue(m *Message, gather bool) {
 	l.gathered = l.queue.Len() == 0 || l.gathered
 	l.queue.Push(flow, n, m)
 
-	gather = gather || l.responding && m.Raft.GetType() == raftpb.MsgHeartbeatResp
-	if gather {
+	if gather || l.waits(m) {
 		l.mu.Unlock()
 		return
 	}
