@@ -44,9 +44,10 @@ import (
 
 const (
 	// idleBufferBytes of payload buffers are kept beside a full tail cache, and trimEvery
-	// says how long one is kept that nobody needs.
+	// says how long one is kept that nobody needs. Each upload frees a segment's buffers, and
+	// the next segment takes up to tiering.segment.ms to need them all again.
 	idleBufferBytes = 64 << 20
-	trimEvery       = 10 * time.Second
+	trimEvery       = time.Minute
 	// closeTimeout bounds each part's clean stop.
 	closeTimeout = 10 * time.Second
 	// deregisterWithin bounds giving the registration back: an etcd that is there
