@@ -59,7 +59,9 @@ func newPayloadTable(bufs *Buffers, budget int, read func(index, term uint64) ([
 func (t *payloadTable) add(index, term uint64, buf []byte, tick uint64) *payload {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.dropLocked(index)
+	if index <= t.high {
+		t.dropLocked(index)
+	}
 	p := t.payloadSlab.new()
 	*p = payload{index: index, term: term, buf: buf, refs: 2, resident: true, addedTick: tick}
 	t.byIndex[index] = p
@@ -169,6 +171,9 @@ func (t *payloadTable) trim(to uint64) {
 func (t *payloadTable) evict(ageOut uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if ageOut == 0 && t.resident <= t.budget {
+		return // Each append comes here, and the oldest payload is in no processor's cache.
+	}
 	for ; t.low <= t.high; t.low++ {
 		p := t.byIndex[t.low]
 		if p == nil {
