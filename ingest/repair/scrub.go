@@ -22,6 +22,8 @@ const (
 	// scrubLeast bytes at least.
 	scrubPerSecond = 8 << 20
 	scrubLeast     = 16 << 10
+	// scrubStep is read between two pauses. A pause after each small entry would wake the broker 500 times a second.
+	scrubStep = 1 << 20
 )
 
 // Scrub reads all that the log still needs, and the snapshots, again and again with a
@@ -56,11 +58,20 @@ func (r *Repairer) scrub(ctx context.Context, at *replica.Replica, upTo uint64, 
 		return buf
 	}
 	id := wal.ShardID(at.ID)
+	read := 0
 	for index, term := r.o.Log.EntryAfter(id, 0); index != 0 && index <= upTo; index, term = r.o.Log.EntryAfter(id, index) {
 		_, _ = r.o.Log.ReadPayload(id, index, term, lend) // the log notes what is damaged
-		if pace.WaitN(ctx, min(max(len(buf), scrubLeast), scrubPerSecond)) != nil {
+		read += max(len(buf), scrubLeast)
+		if read < scrubStep {
+			continue
+		}
+
+		if pace.WaitN(ctx, min(read, scrubPerSecond)) != nil {
 			break
 		}
+		read = 0
 	}
+
+	pace.ReserveN(time.Now(), min(read, scrubStep)) // The next replica waits for the rest.
 	return status.LastIndex
 }
