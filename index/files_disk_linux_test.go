@@ -153,5 +153,5 @@ func (d *onDisk) roll() {
 	before := d.r.Stats().Disk.Written
 	d.must(s.Roll(background(d.t)))
 	eventually(d.t, "the segment is in the cache", func() bool { return d.r.Stats().Disk.Written > before })
-	tieringtest.KeepInPageCache(d.t, d.dir)
+	d.keepInPageCache()
 }

@@ -74,8 +74,17 @@ func sealOn(t *testing.T, size int, mount func(dir string) vfs.FS) *onDisk {
 		eventually(t, "the segment is in the cache", written)
 	}
 
-	d.unlock = tieringtest.KeepInPageCache(t, d.dir)
+	d.unlock = d.keepInPageCache()
 	return d
+}
+
+func (d *onDisk) keepInPageCache() (release func()) {
+	release, err := vfs.KeepInPageCache(d.dir)
+	d.t.Cleanup(release)
+	if err != nil {
+		d.t.Log(err) // Most kernels keep the pages anyway.
+	}
+	return release
 }
 
 func randomBatch(rng *rand.Rand, size int) batch.Batch {

@@ -80,7 +80,12 @@ func tierIntoFiles(t *testing.T, s *testServer, row *metadata.Topic, mount func(
 		t.Fatal(err)
 	}
 	eventually(t, "the segment is in the cache", func() bool { return c.reader.Stats().Disk.Written > 0 })
-	tieringtest.KeepInPageCache(t, dir)
+
+	release, err := vfs.KeepInPageCache(dir)
+	t.Cleanup(release)
+	if err != nil {
+		t.Log(err) // Most kernels keep the pages anyway.
+	}
 
 	s.Partitions.Cold = c
 	return c
