@@ -159,7 +159,7 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s cannot be asked for keys without a region: set AWS_REGION: %w", s.service, err)}
 	}
 	if isRefusal(err) {
-		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: check the role and its token: %w", s.suspects(), err)}
+		return &remote.Failure{Code: remote.CodeNoKeys, Err: fmt.Errorf("%s gives no keys for the store: %s: %w", s.suspects(), remedyFor(err), err)}
 	}
 
 	if errors.As(err, new(*aws.RequestCanceledError)) && s.runsProcess() {
@@ -169,6 +169,15 @@ func (s *keySource) failure(err error, hadKeys bool) *remote.Failure {
 		err = fmt.Errorf("%w: %w", unresolved.Err, err)
 	}
 	return &remote.Failure{Code: remote.CodeKeysUnavailable, Err: fmt.Errorf("%s, which gives the keys for the store, is not available: %w", s.suspects(), err)}
+}
+
+// remedyFor tells a refusal of the keys that ask for a role from one of the role itself.
+func remedyFor(refusal error) string {
+	said, ok := errors.AsType[smithy.APIError](refusal)
+	if ok && (said.ErrorCode() == "SignatureDoesNotMatch" || said.ErrorCode() == "InvalidClientTokenId") {
+		return "check the keys that ask for the role, and restart if those in AWS's profile have changed"
+	}
+	return "check the role and its token"
 }
 
 // suspects names the services of a chained role, since an error need not tell at which step the SDK stands.

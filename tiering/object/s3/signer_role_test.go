@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,6 +56,31 @@ func TestARoleIsAssumedWithANewSecretOfTheSameAccessKey(t *testing.T) {
 
 		if _, err := cfg.Credentials.Retrieve(t.Context()); err != nil {
 			t.Errorf("the %s secret: expected the role's keys, found %v", secret, err)
+		}
+	}
+}
+
+// The SDK reads a profile's keys once, so nothing is wrong with the role when they are replaced.
+func TestARefusalOfTheKeysThatAskForARoleNamesThem(t *testing.T) {
+	for code, want := range map[string]string{
+		"SignatureDoesNotMatch": "the keys that ask for the role",
+		"InvalidClientTokenId":  "the keys that ask for the role",
+		"AccessDenied":          "the role and its token",
+	} {
+		sts := httptest.NewServer(failWith(http.StatusForbidden, code))
+		t.Cleanup(sts.Close)
+
+		asProcess(t, `printf '{"Version":1,"AccessKeyId":"key","SecretAccessKey":"secret"}'`)
+		t.Setenv("AWS_PROFILE", "role")
+		t.Setenv("AWS_ENDPOINT_URL_STS", sts.URL)
+		cfg, err := loadConfig(t.Context(), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		_, err = withKeySource(cfg.Credentials, nil).Retrieve(t.Context())
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: expected an error with %q, found %v", code, want, err)
 		}
 	}
 }
