@@ -151,7 +151,7 @@ func Transport(o object.Options) *Connections {
 	c := &Connections{heard: time.Now()}
 	c.Transport = &http.Transport{
 		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            forUploads(c.lookups.watch(&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlive, Control: boundUnsent})),
+		DialContext:            c.lookups.watch(&net.Dialer{Timeout: dialTimeout, KeepAlive: keepAlive, Control: boundUnsent}),
 		TLSHandshakeTimeout:    tlsTimeout,
 		MaxConnsPerHost:        o.MaxConns,
 		MaxIdleConns:           o.MaxConns,
