@@ -72,6 +72,6 @@ func (r *Repairer) scrub(ctx context.Context, at *replica.Replica, upTo uint64, 
 		read = 0
 	}
 
-	pace.ReserveN(time.Now(), min(read, scrubStep)) // The next replica waits for the rest.
+	_ = pace.WaitN(ctx, min(read, scrubStep)) // It fails only when ctx has ended.
 	return status.LastIndex
 }
