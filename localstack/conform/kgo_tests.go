@@ -150,11 +150,14 @@ func kgoSource(ctx context.Context, cache string) (dir, version string, err erro
 		return "", "", fmt.Errorf("conform: where is %s (run go mod download): %w", kgoModule, err)
 	}
 	in := installer{ctx: ctx, cache: cache}
-	dir, err = in.once("franz-go", m.Version, func(dir string) error {
+	dir, err = in.once("franz-go", m.Version+countsOwnTopics, func(dir string) error {
 		if err := os.CopyFS(dir, os.DirFS(m.Dir)); err != nil {
 			return err
 		}
-		return in.run(dir, nil, "chmod", "-R", "u+w", dir)
+		if err := in.run(dir, nil, "chmod", "-R", "u+w", dir); err != nil {
+			return err
+		}
+		return correctRegexTest(dir)
 	})
 	return dir, m.Version, err
 }
