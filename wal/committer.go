@@ -1,9 +1,6 @@
 package wal
 
-import (
-	"errors"
-	"sync/atomic"
-)
+import "errors"
 
 // committer turns appends into groups: it checks them (check.go), takes as many as can share
 // a group, and answers them. Of recycling it knows only how to ask for room. Its rules:
@@ -16,8 +13,6 @@ type committer struct {
 
 	batch   []*Append // that the group is built of
 	planned plan
-	// together is the function of Writer.CompleteWithin, or nil.
-	together atomic.Pointer[func(func())]
 }
 
 // plan adds up what the group being built will need.
@@ -173,17 +168,8 @@ func (c *committer) writeBatch() error {
 	c.stats.appends.Add(int64(len(c.batch)))
 	c.stats.taken.Add(c.planned.size)
 	err := c.write(0)
-	c.answerBatch(err)
+	answer(c.batch, err)
 	return err
-}
-
-func (c *committer) answerBatch(err error) {
-	together := c.together.Load()
-	if together == nil || len(c.batch) == 1 {
-		answer(c.batch, err)
-		return
-	}
-	(*together)(func() { answer(c.batch, err) })
 }
 
 // endBatch forgets the batch and the marks it left.

@@ -93,12 +93,6 @@ func (w *Writer) Submit(a *Append) { w.submit(a, true) }
 // queue's bound by not beginning anything while the log is Backlogged.
 func (w *Writer) Enqueue(a *Append) { w.submit(a, false) }
 
-// CompleteWithin has the appends of one sync completed by a call of together, which must call its
-// argument once before it returns. So whatever their Done functions send can leave in one write.
-func (w *Writer) CompleteWithin(together func(complete func())) {
-	w.log.committer.together.Store(&together)
-}
-
 // Backlogged tells whether more is queued than the next group takes.
 func (w *Writer) Backlogged() bool {
 	w.mu.Lock()

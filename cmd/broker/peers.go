@@ -51,7 +51,6 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 		l.Close()
 		return "", err
 	}
-	b.writer.CompleteWithin(b.peers.Together)
 	b.witness.Start(ctx, lines)
 	b.work.Go(func() { leases.Run(b.ctx) })
 	return b.cfg.PeerAddr(listeners.Hostname()), nil

@@ -24,8 +24,7 @@
 // Shards take turns on the bulk lane, by bytes, so a quiet one waits for one message of another at most.
 //
 // The heartbeats that a broker sends at one moment share a write, and so do the responses
-// to them (gather.go). So do the responses to the appends of one sync. The frames are the
-// same, so a peer need not know of it.
+// to them (gather.go). The frames are the same, so a peer need not know of it.
 //
 // # Links
 //

@@ -6,7 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Heartbeats of many shards share a write, and so do the responses to them and to the appends of one sync. Each keeps its own frame
+// Heartbeats of many shards share a write, and so do the responses to them. Each keeps its own frame
 // and its place in the urgent lane: it waits in the queue, and the lane's goroutine is not woken for it.
 // Any other message leaves at once, and takes those before it along.
 
@@ -32,27 +32,6 @@ func (t *Transport) Flush() {
 		l.mu.Lock()
 		l.sendQueued()
 	}
-}
-
-// Together runs send, and has the responses to appends that are sent meanwhile share a write for each peer.
-// One sync of the log completes the appends of many shards. send must not wait for the disk or the network.
-func (t *Transport) Together(send func()) {
-	t.together.Add(1)
-	defer t.Flush()
-	defer t.together.Add(-1)
-
-	send()
-}
-
-// waits tells whether a message may stay in the queue, because somebody owes the lane a flush. It is called with mu held.
-func (l *lane) waits(m *Message) bool {
-	switch m.Raft.GetType() {
-	case raftpb.MsgHeartbeatResp:
-		return l.responding
-	case raftpb.MsgAppResp:
-		return l.t.together.Load() > 0
-	}
-	return false
 }
 
 // responder reads a peer's urgent connection. The responses to the heartbeats that one read brings

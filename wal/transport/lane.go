@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"thermocline/wal/internal/fair"
 	"thermocline/wal/nonblock"
 	"thermocline/wal/sleep"
@@ -145,7 +147,8 @@ func (l *lane) enqueue(m *Message, gather bool) {
 	l.gathered = l.queue.Len() == 0 || l.gathered
 	l.queue.Push(flow, n, m)
 
-	if gather || l.waits(m) {
+	gather = gather || l.responding && m.Raft.GetType() == raftpb.MsgHeartbeatResp
+	if gather {
 		l.mu.Unlock()
 		return
 	}

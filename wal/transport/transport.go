@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -162,8 +161,6 @@ type Transport struct {
 	// inSlots bounds streams that are being received.
 	inSlots chan struct{}
 	pace    pacer
-	// together counts the calls of Together that are under way.
-	together atomic.Int32
 
 	door     doorway.Doorway
 	refusals refusals
