@@ -77,7 +77,7 @@ type stalled struct {
 }
 
 func (s stalled) Write(b []byte) (int, error) {
-	if len(b) < flushBytes || s.once.Swap(true) {
+	if len(b) < progressBytes/2 || s.once.Swap(true) {
 		return s.Conn.Write(b)
 	}
 	n, err := s.Conn.Write(b[:len(b)/2])

@@ -19,7 +19,7 @@ import (
 // once, and small beside a payload, which is read past it into its own buffer.
 const readBuffer = 64 << 10
 
-// frameTimeout bounds the time that a frame's head, or one payload, may take to
+// frameTimeout bounds the time that a frame's head, a payload, or the next progressBytes of one may take to
 // follow what came before: buffers are held meanwhile.
 const frameTimeout = 30 * time.Second
 
@@ -285,16 +285,14 @@ func (t *Transport) receive(c *inbound, p *peer, h hello) error {
 		from = countingReader{from: from, arrivals: &c.arrivals}
 	}
 
-	r := bufio.NewReaderSize(from, readBuffer)
-	f := frameReader{r: r, bufs: t.o.Buffers}
 	// An idle connection is no trouble, one that stops inside a frame is.
-	waiting := true
+	timed := &timedReader{from: from, conn: conn}
+	r := bufio.NewReaderSize(timed, readBuffer)
+	f := frameReader{r: r, bufs: t.o.Buffers}
 	f.body = func(n int) {
-		if r.Buffered() >= n {
-			return
+		if r.Buffered() < n {
+			timed.start()
 		}
-		waiting = false
-		_ = conn.SetReadDeadline(time.Now().Add(frameTimeout))
 	}
 	for {
 		in, err := f.next()
@@ -305,12 +303,9 @@ func (t *Transport) receive(c *inbound, p *peer, h hello) error {
 			putPayloads(t.o.Buffers, in)
 			return fmt.Errorf("frame: expected from %d to %d, found %d and %d: %w", h.from, h.to, in.From, in.To, ErrFrame)
 		}
-		if !waiting {
-			waiting = true
-			if err := conn.SetReadDeadline(time.Time{}); err != nil {
-				putPayloads(t.o.Buffers, in)
-				return err
-			}
+		if err := timed.stop(); err != nil {
+			putPayloads(t.o.Buffers, in)
+			return err
 		}
 		p.count.framesIn.Add(1)
 		p.count.bytesIn.Add(uint64(f.size))

@@ -41,6 +41,8 @@ const (
 
 	dialTimeout      = 2 * time.Second
 	handshakeTimeout = 5 * time.Second
+	// progressBytes count as progress, so a large payload may take any time on a slow link.
+	progressBytes = 1 << 20
 	// A lane that makes no progress for so long is closed. Back-pressure may
 	// hold bulk for a while; urgent is never held.
 	bulkTimeout   = 30 * time.Second

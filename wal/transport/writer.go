@@ -169,17 +169,39 @@ func (w *frameWriter) tryFlush(direct *nonblock.Writer) bool {
 // flush writes what is gathered and releases its payloads.
 func (w *frameWriter) flush() error {
 	w.offer()
-	if len(w.vec) == 0 {
-		return nil
+
+	var err error
+	for rest := w.vec; len(rest) > 0 && err == nil; {
+		rest, err = w.writeSome(rest)
 	}
-	err := w.conn.SetWriteDeadline(time.Now().Add(w.timeout))
-	if err == nil {
-		bufs := net.Buffers(w.vec)
-		var n int64
-		n, err = tlsconn.Write(w.conn.Conn, &bufs)
-		w.written += n
-	}
+
 	w.reset()
 	w.broken = w.broken || err != nil
 	return err
+}
+
+// writeSome writes up to progressBytes within the timeout, and returns the rest. It changes vec.
+func (w *frameWriter) writeSome(vec [][]byte) (rest [][]byte, _ error) {
+	if err := w.conn.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
+		return nil, err
+	}
+
+	last, room := 0, progressBytes
+	for last < len(vec)-1 && len(vec[last]) < room {
+		room -= len(vec[last])
+		last++
+	}
+	cut := min(room, len(vec[last]))
+	unwritten := vec[last][cut:]
+	vec[last] = vec[last][:cut]
+
+	bufs := net.Buffers(vec[:last+1])
+	n, err := tlsconn.Write(w.conn.Conn, &bufs)
+	w.written += n
+
+	if len(unwritten) == 0 {
+		return vec[last+1:], err
+	}
+	vec[last] = unwritten
+	return vec[last:], err
 }
