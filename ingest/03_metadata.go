@@ -143,7 +143,12 @@ func (s *topicHandler) answerMetadata(r *wire.Request, req *kmsg.MetadataRequest
 		r.Abort(err)
 		return
 	}
-	r.Finish(s.metadataAnswer(r, req, all, failed))
+
+	resp := s.metadataAnswer(r, req, all, failed)
+	if mustRebootstrap(s.Partitions, r, resp) {
+		resp.ErrorCode = kerr.RebootstrapRequired.Code
+	}
+	r.Finish(resp)
 }
 
 func (s *partitions) requestedTopic(t *kmsg.MetadataRequestTopic) (*metadata.Topic, bool) {
@@ -157,7 +162,7 @@ func (s *partitions) requestedTopic(t *kmsg.MetadataRequestTopic) (*metadata.Top
 const metadataPartition = 150
 
 // metadataAnswer builds the answer from the cached view.
-func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest, all bool, failed map[string]error) kmsg.Response {
+func (s *topicHandler) metadataAnswer(r *wire.Request, req *kmsg.MetadataRequest, all bool, failed map[string]error) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
 	view := s.On(r.Listener())
 	brokers := view.Brokers()

@@ -35,6 +35,7 @@ type fakeCluster struct {
 	transactions *fakeTransactions
 	configs      map[string]metadata.DynamicConfig
 	departed     []metadata.Broker
+	whyClosed    func() error
 	version      int // StateVersion; 0 is the newest
 	// deleting, if set, is called first by DeleteTopic.
 	deleting func(context.Context) error
@@ -245,6 +246,7 @@ func startServer(t testing.TB, cluster *fakeCluster, change func(*Config)) *test
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.RefuseWrites(cluster.whyClosed)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
