@@ -10,6 +10,7 @@ import (
 
 	"thermocline/cmd/listeners"
 	"thermocline/ingest/reach"
+	"thermocline/ingest/upkeep"
 	"thermocline/metadata"
 	"thermocline/wal/transport"
 	"thermocline/wal/vfs"
@@ -35,6 +36,7 @@ func (b *Broker) startPeers(ctx context.Context, clusterID string) (string, erro
 	b.makeCoordinators(lines)
 	leases := newLeaseHolder(b)
 	b.station = b.newStation(lines)
+	b.upkeep.Schemas = func(ctx context.Context, w upkeep.Wish) ([]string, error) { return scrubSchemas(ctx, b, w) }
 	openTables(b)
 	b.writer.repairer = b.newRepairer(lines)
 	router, err := transport.NewRouter(b.routes(leases))

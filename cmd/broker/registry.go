@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
 	"path/filepath"
 	"strings"
@@ -10,6 +12,8 @@ import (
 	"thermocline/cmd/admin/gate"
 	"thermocline/cmd/config"
 	"thermocline/cmd/registry"
+	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep"
 	"thermocline/tiering/schemalog"
 )
 
@@ -30,6 +34,26 @@ func openSchemas(b *Broker) *schemalog.Log {
 	log := schemalog.New(o)
 	b.work.Go(func() { log.Run(b.ctx) })
 	return log
+}
+
+// scrubSchemas describes what the store lacks of the registry's log. Unless it is a dry run, it first puts back what this broker has.
+func scrubSchemas(ctx context.Context, b *Broker, w upkeep.Wish) ([]string, error) {
+	log := b.station.Schemas()
+	check := restore.SchemaCheck{Store: b.uploads, Cluster: b.view.Cluster().Info.ID, Verify: w.Verify}
+	if known := log.Cached(); known != nil {
+		check.Last = known.Number()
+	}
+
+	lost, err := check.Lost(ctx)
+	if err != nil || len(lost) == 0 || w.DryRun {
+		return lost, err
+	}
+
+	b.log.Warn("the bucket has lost entries of the schema registry's log: this broker puts back those that it has", "first", lost[0])
+	if err := log.PutBack(ctx); err != nil {
+		return nil, fmt.Errorf("putting entries of the schema registry's log back: %w", err)
+	}
+	return check.Lost(ctx)
 }
 
 // ServeRegistry opens the schema registry's port, with TLS if secure is set. Close it before the Admin.

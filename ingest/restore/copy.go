@@ -26,6 +26,8 @@ type (
 	Mover = storecopy.Mover
 	// MoveOptions say where a Mover takes a cluster.
 	MoveOptions = storecopy.MoveOptions
+	// SchemaCheck finds what a store lacks of the schema registry's log.
+	SchemaCheck = storecopy.SchemaCheck
 )
 
 // The defaults of CopyOptions.

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"thermocline/ingest/archive"
@@ -19,7 +20,8 @@ func (p *Promotion) Problems(ctx context.Context, plan *Plan) (problems []string
 	}
 
 	lacking, err := storecopy.Inspect(ctx, p.Copy, p.cluster)
-	return append(problems, lacking...), err
+	isGap := func(problem string) bool { return slices.Contains(problems, problem) }
+	return append(problems, slices.DeleteFunc(lacking, isGap)...), err
 }
 
 // SourceIdle is for how long the source had no running cluster, as far as the copy knows. A copier

@@ -174,6 +174,9 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := checkTables(ctx, p, &o); err != nil {
 		return nil, err
 	}
+	if err := checkSchemas(ctx, p, o.Store); err != nil {
+		return nil, err
+	}
 	p.cutBack()
 	return p, p.signs(ctx, &o)
 }

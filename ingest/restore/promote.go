@@ -188,9 +188,8 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := p.warnOfLosses(ctx, plan); err != nil {
-		return nil, err
-	}
+	p.warnOfLostCheckpoint(plan)
+
 	ends, err := endsOf(ctx, p.Copy, plan)
 	if err != nil {
 		return nil, err
@@ -203,20 +202,11 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	return partitions, carry(ctx, plan, Options{Store: p.Copy, Say: p.Say}, nil)
 }
 
-// warnOfLosses names the newest checkpoint and schemas if the copy has lost them. No gap shows that, and a drill's inventory takes too long now.
-func (p *Promotion) warnOfLosses(ctx context.Context, plan *Plan) error {
-	if p.whole == nil {
-		return nil
-	}
-	if plan.Cut.Number < p.whole.Checkpoint {
+// warnOfLostCheckpoint names the newest one if the copy has lost it. No gap shows that.
+func (p *Promotion) warnOfLostCheckpoint(plan *Plan) {
+	if p.whole != nil && plan.Cut.Number < p.whole.Checkpoint {
 		p.Say("WARNING: the copy has lost checkpoint %d. Topics, users and groups return as checkpoint %d has them", p.whole.Checkpoint, plan.Cut.Number)
 	}
-
-	last, err := storecopy.LastSchemaEntry(ctx, p.Copy, p.cluster)
-	if err == nil && last < p.whole.Schemas {
-		p.Say("WARNING: the copy has lost the schema registry's entries %d to %d. Records may have schemas that are unknown here", last+1, p.whole.Schemas)
-	}
-	return err
 }
 
 func (p *Promotion) endCopier(ctx context.Context) error {

@@ -164,13 +164,19 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 	if err == nil && u.Tables != nil {
 		err = u.Tables.Scrub(ctx, r.ID, w.DryRun, w.Verify, &found)
 	}
+
+	// status has its own words for lost schemas, so the look that is kept does not count them.
+	kept := found
+	if err == nil {
+		err = u.checkSchemas(ctx, r.ID, w, &found)
+	}
 	if err != nil {
 		u.Stats.Scrub.Failures.Add(1)
 		return found, err
 	}
 	u.Stats.Scrub.Passes.Add(1)
-	u.looks.Store(r.ID, Look{time.Now(), found})
-	u.noteScrubbed(ctx, r, &found)
+	u.looks.Store(r.ID, Look{time.Now(), kept})
+	u.noteScrubbed(ctx, r, &kept)
 	if found.Diverged > 0 {
 		r.Log.Warn("the store has records of a history that the shard has lost, as after a start from older data directories: they are kept. "+
 			"`thermocline scrub --dry-run` names the objects; delete them once nobody wants them back", "objects", found.Diverged)

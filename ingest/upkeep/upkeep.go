@@ -60,6 +60,8 @@ type Options struct {
 type Upkeep struct {
 	// Tables, if set before the first scrub, are looked at too.
 	Tables *tables.Tables
+	// Schemas, if set before the first scrub, describes what the store lacks of the schema registry's log.
+	Schemas func(context.Context, Wish) ([]string, error)
 
 	// Stats count since the start.
 	Stats Stats

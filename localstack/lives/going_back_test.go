@@ -2,7 +2,9 @@ package lives
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -109,9 +111,9 @@ func TestAPromotionNamesTheNewestCheckpointAndSchemaIfTheyAreLost(t *testing.T) 
 
 		said, promotion := &output{}, s.open(s.to.Store, nil)
 		promotion.Say = said.say
-		_, _, _, err := promotion.AfterLoss(s.ctx)
-		if s.must(err); !said.has("has lost checkpoint") || !said.has("entries 1 to 1") {
-			s.failf("expected both to be named, found %q", said.lines)
+		plan, _, _, err := promotion.AfterLoss(s.ctx)
+		if s.must(err); !said.has("has lost checkpoint") || !strings.Contains(fmt.Sprint(plan.Gaps), schemalog.EntryKey(clusterID, 1)) {
+			s.failf("expected both to be named, found %q and the gaps %v", said.lines, plan.Gaps)
 		}
 	})
 }

@@ -176,7 +176,7 @@ func (f *follower) putBack(ctx context.Context) (err error) {
 		return damaged == nil && ensure(number, line)
 	})
 
-	if err == nil {
+	if err == nil && f.last != nil {
 		ensure(f.state.Number(), f.last)
 	}
 	return err

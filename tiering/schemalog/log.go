@@ -24,6 +24,8 @@ const (
 	// syncWithin is that for a read that memory cannot answer, and changeWithin bounds a change.
 	syncWithin   = 5 * time.Second
 	changeWithin = 20 * time.Second
+	// putBackWithin allows for a request for each entry of a long log.
+	putBackWithin = 10 * time.Minute
 	// queueLength bounds the requests that wait, and those that are served together.
 	queueLength = 512
 )
@@ -74,6 +76,8 @@ type Log struct {
 type request struct {
 	proposal *schema.Proposal
 	done     chan error
+	// putBack also has the entries written again that the bucket has lost.
+	putBack bool
 	// stored is the proposal's change as it went into the log.
 	stored schema.Change
 }
@@ -140,10 +144,13 @@ func (l *Log) serve(ctx context.Context, batch []*request) {
 
 	var writes []*request
 	for _, r := range batch {
-		if r.proposal == nil || err != nil {
-			r.done <- err
-		} else {
+		switch {
+		case err == nil && r.proposal != nil:
 			writes = append(writes, r)
+		case err == nil && r.putBack:
+			r.done <- l.follower.putBack(ctx)
+		default:
+			r.done <- err
 		}
 	}
 	if len(writes) > 0 {
@@ -213,6 +220,11 @@ func (l *Log) submit(ctx context.Context, r *request, within time.Duration) erro
 			return cmp.Or(l.Err(), errors.New("the object store has not responded in time"))
 		}
 	}
+}
+
+// PutBack writes the entries again that the bucket has lost, as far as the local copy has them.
+func (l *Log) PutBack(ctx context.Context) error {
+	return l.submit(ctx, &request{putBack: !l.o.ReadOnly}, putBackWithin)
 }
 
 // Read calls read with a state that has every change that was acknowledged before, by any broker. If the

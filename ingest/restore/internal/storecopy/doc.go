@@ -30,9 +30,10 @@
 // and not at a listing, so it also misses the newest object of a kind. An audit reads each of them (audit.go).
 // A copy fails at once if it has a checkpoint that the state does not know, since the record is outdated then.
 //
-//	Verify    audits the copy, and repairs it from the source
-//	Inspect   audits the copy for a drill
-//	Mend      audits a cluster's own store, before the store that it has had before is given up
+//	Verify        audits the copy, and repairs it from the source
+//	Inspect       audits the copy for a drill
+//	Mend          audits a cluster's own store, before the store that it has had before is given up
+//	SchemaCheck   audits the schema log, for a restore or a scrub
 //
 // Two lives of a cluster give the same numbers to different objects. So Verify takes a numbered object from a source
 // of another life only if that is shown to be the same (verify_history.go).

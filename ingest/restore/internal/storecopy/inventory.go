@@ -38,6 +38,8 @@ type inventory struct {
 	ownerKnown bool
 	// openEnded asks for all later segments and table versions that the other store has, since no point says how far they go.
 	openEnded bool
+	// listedIsEnough passes over the schema entries that the store lists. It is for an inventory without another store.
+	listedIsEnough bool
 
 	// check is called with each object, from several goroutines.
 	check func(context.Context, item) (intact bool, err error)
@@ -57,11 +59,16 @@ type inventory struct {
 
 // take checks all that a restore to a point needs.
 func (v *inventory) take(ctx context.Context, point *Point) error {
+	return v.run(ctx, func(ctx context.Context) error { return v.point(ctx, point) })
+}
+
+// run calls a part of the inventory, and waits for the checks that this has started.
+func (v *inventory) run(ctx context.Context, part func(context.Context) error) error {
 	v.group, ctx = errgroup.WithContext(ctx)
 	v.group.SetLimit(v.parallel)
 	v.tiered, v.seen = map[format.Name]uint64{}, map[uint64]bool{}
 
-	err := v.point(ctx, point)
+	err := part(ctx)
 	if failed := v.group.Wait(); failed != nil {
 		return failed
 	}
@@ -251,8 +258,13 @@ func (v *inventory) schemas(ctx context.Context, last uint64) error {
 	}
 
 	for number := uint64(1); number <= last && ctx.Err() == nil; number++ {
+		i, isListed := slices.BinarySearch(listed, number)
+		if isListed && v.listedIsEnough {
+			continue
+		}
+
 		end := last
-		if i, _ := slices.BinarySearch(listed, number); i < len(listed) {
+		if i < len(listed) {
 			end = min(end, listed[i]-1)
 		}
 		if end >= number+unlistedMax {
