@@ -70,7 +70,7 @@ func (h *Handler) handle(r *wire.Request, msg *kmsg.FetchRequest) {
 // serve takes a fetch from its partitions to its response.
 func (h *Handler) serve(req *request, selected selection) {
 	planned, held, poll := h.gather(req, selected)
-	for req.needsRecords && len(planned.results) == 1 && planned.results[0].dropEmptyBatches() {
+	for req.needsRecords && planned.dropEmptyBatches() {
 		h.release(held)
 		poll.release()
 		planned, held, poll = h.gather(req, selected)

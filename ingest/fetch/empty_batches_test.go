@@ -2,6 +2,7 @@ package fetch
 
 import (
 	"math"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -79,5 +80,50 @@ func TestKafkaGoWaitsAtASkipAsAtTheEndOfTheLog(t *testing.T) {
 
 	if got.ErrorCode != 0 || len(got.RecordBatches) > 0 || time.Since(began) < wait {
 		t.Errorf("expected an empty response after %v, found %+v after %v", wait, got, time.Since(began))
+	}
+}
+
+func TestTheOldestFetchGetsOnlyRecordsFromEachPartition(t *testing.T) {
+	s := startServer(t, ingesttest.NewCluster(1), nil)
+	row := s.Cluster.AddTopic("t", 3, nil)
+
+	// Partition 0 ends with a skip, 1 has a record behind it, and 2 has none.
+	for p := range int32(2) {
+		skip := partition.Skip{Key: partition.Key{Topic: row.ID, Partition: p}, To: skippedTo}
+		for _, command := range skip.Commands() {
+			if out := s.Cluster.Replicas[1].Command(command); out.Err != nil {
+				t.Fatal(out.Err)
+			}
+		}
+	}
+	fill(t, s, row, 1, "after")
+	fill(t, s, row, 2, "plain")
+
+	for _, place := range []string{"tail", "store"} {
+		req := fetchRequest(minVersion, row, 0, 0, 0)
+		req.MinBytes, req.MaxWaitMillis = 1, 20_000
+
+		found := map[int32][]int64{}
+		for _, p := range ask(dial(t, s.Addr), req).Topics[0].Partitions {
+			eachBatch([][]byte{p.RecordBatches}, func(b batchHead) bool {
+				found[p.Partition] = append(found[p.Partition], b.first)
+				return true
+			})
+		}
+		if want := (map[int32][]int64{1: {skippedTo}, 2: {0}}); !reflect.DeepEqual(found, want) {
+			t.Errorf("%s: expected batches at %v, found %v", place, want, found)
+		}
+
+		if place == "tail" {
+			s.Cluster.Replicas[1].Tier(t, s.Cold)
+		}
+	}
+}
+
+func TestOldLibrariesThatKnowMarkersGetThem(t *testing.T) {
+	for clientID, want := range map[string]bool{"aiokafka-0.12.0": false, "rdkafka": false, "kafka-python-2.0.2": true, "rskafka": true, "": true} {
+		if found := needsRecords(clientID, &kmsg.FetchRequest{Version: minVersion}); found != want {
+			t.Errorf("%q: expected %t, found %t", clientID, want, found)
+		}
 	}
 }

@@ -30,7 +30,7 @@ type request struct {
 	roomForOne bool
 	// takesFiles is set if the stored batches can be sent without a look at them.
 	takesFiles bool
-	// needsRecords is set if the client cannot read batches without records. It has one partition, and no session.
+	// needsRecords is set if the client cannot read batches without records. It has no session.
 	needsRecords bool
 
 	minBytes, maxBytes int
@@ -64,7 +64,7 @@ func (h *Handler) newRequest(r *wire.Request, msg *kmsg.FetchRequest) *request {
 		began:      now,
 		deadline:   now.Add(wait),
 	}
-	req.needsRecords = isLikeKafkaGo(msg)
+	req.needsRecords = needsRecords(r.ClientID, msg)
 	req.maxBytes, req.minOne = r.Allowance(quota.Fetch, min(max(int(msg.MaxBytes), 0), h.o.MaxBytes))
 	return req
 }
