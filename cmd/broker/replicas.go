@@ -112,7 +112,8 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(drill), keepRecords), Logger: b.log,
 	})
 	b.replacer = replacement.New(replacement.Options{
-		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) }, Logger: b.log,
+		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) },
+		UploadTail: b.sealing.UploadTail, Logger: b.log,
 	})
 	values := b.settings.Values()
 	b.archiver = archive.New(archive.Options{

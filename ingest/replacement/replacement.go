@@ -44,7 +44,9 @@ type Options struct {
 	Store    metadata.Store
 	// Replaced is called after each replacement that was carried out here.
 	Replaced func()
-	Logger   *slog.Logger
+	// UploadTail, if set, is called before a shard is copied to another broker.
+	UploadTail func(context.Context, metadata.ShardID)
+	Logger     *slog.Logger
 }
 
 // Replacer carries out the planned changes of the shards that are led here.
@@ -88,6 +90,8 @@ func (r *Replacer) pass(ctx context.Context) bool {
 		}
 		st := Status{Old: p.Old.ID.String(), New: p.New.ID.String()}
 		if at, ok := r.o.Replicas.Get(row.ID); ok && at.Leadership().Ready {
+			r.shortenCopy(ctx, at, p)
+
 			step, cancel := context.WithTimeout(ctx, stepWithin)
 			got, err := r.step(step, at)
 			cancel()

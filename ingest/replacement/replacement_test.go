@@ -37,6 +37,8 @@ type world struct {
 	addrs    map[uint64]string // of all replicas that there will be
 	away     atomic.Bool       // the metadata, for who carries plans out
 	replaced atomic.Int32
+	// uploads counts those of the tail, and lateUploads those with a new replica in the shard.
+	uploads, lateUploads atomic.Int32
 }
 
 // node is what a broker has of its shards, with a log in memory.
@@ -134,7 +136,7 @@ func (w *world) start(at metadata.Replica, l net.Listener) {
 	writer := wal.NewWriter(log)
 	var peers atomic.Pointer[transport.Transport]
 	replicas := replica.New(replica.Options{
-		Broker: at.Broker, Replica: at.ID, View: w.view, Log: writer, FS: fs, Dir: "wal", Recovered: recovered,
+		Broker: at.Broker, Replica: at.ID, View: w.view, Store: w.meta, Log: writer, FS: fs, Dir: "wal", Recovered: recovered,
 		Send: func(m *transport.Message) { peers.Load().Send(m) }, Buffers: bufs,
 		First: func(_ context.Context, id metadata.ShardID) (shard.First, error) {
 			return shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(id)})), nil
@@ -151,6 +153,7 @@ func (w *world) start(at metadata.Replica, l net.Listener) {
 	peers.Store(p)
 	n := &node{Replicas: replicas, Replacer: New(Options{
 		Replicas: replicas, View: w.view, Store: awayStore{w.meta, w}, Replaced: func() { w.replaced.Add(1) }, Logger: slog.New(slog.DiscardHandler),
+		UploadTail: func(ctx context.Context, _ metadata.ShardID) { w.noteUpload(ctx, replicas) },
 	})}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{}, 2)

@@ -92,6 +92,21 @@ func (s *Sealing) Sealer(id metadata.ShardID) (*tiering.Sealer, bool) {
 	return sealer, ok
 }
 
+// shortTail is not worth an upload of its own.
+const shortTail = 4 << 20
+
+// UploadTail returns once the tail of a shard that is led here is short, or ctx has ended. It does not wait for a store that fails.
+func (s *Sealing) UploadTail(ctx context.Context, id metadata.ShardID) {
+	sealer, led := s.Sealer(id)
+	if !led {
+		return
+	}
+
+	if stats := sealer.Stats(); stats.PendingBytes > shortTail && stats.Blocked == 0 {
+		_ = sealer.Roll(ctx) // The sealer reports its failures, and the caller goes on with a long tail.
+	}
+}
+
 // Blocked is for how long a shard that is led here has got nothing into the store though
 // it tried; 0 while all is well.
 func (s *Sealing) Blocked() (longest time.Duration) {
