@@ -23,7 +23,7 @@ func Unreadable(err error) bool {
 // lifecycle rule takes it first. Without it the cluster is the one that has objects there, and
 // unmarked is true. object.ErrNotFound: the store is nobody's.
 func Cluster(ctx context.Context, store object.Store) (id string, unmarked bool, err error) {
-	m, missing := Read(ctx, store)
+	m, missing := ReadCurrent(ctx, store)
 	if !Unreadable(missing) {
 		return m.Cluster, false, missing
 	}

@@ -161,6 +161,23 @@ func checkSteps(ctx context.Context, store object.Store) error {
 	return nil
 }
 
+// ReadCurrent is Read, but it also fails with ErrMoved if `store move` was cut off before it could change the marker.
+func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error) {
+	found, err := Read(ctx, store)
+	if err != nil {
+		return found, err
+	}
+
+	step, err := LastStep(ctx, store)
+	switch {
+	case err != nil && !Unreadable(err):
+		return format.Marker{}, err
+	case step.State == Left:
+		return format.Marker{}, movedError(store, step.To)
+	}
+	return found, nil
+}
+
 func movedError(store object.Store, to string) error {
 	return fmt.Errorf("%s is outdated: use %s, where `thermocline store move` has taken the cluster: %w", store, to, ErrMoved)
 }

@@ -97,7 +97,7 @@ func (c *Copier) checkNotMoved(ctx context.Context) error {
 		return nil
 	}
 
-	if _, err := marker.Read(ctx, c.o.From); errors.Is(err, marker.ErrMoved) {
+	if _, err := marker.ReadCurrent(ctx, c.o.From); errors.Is(err, marker.ErrMoved) {
 		return sourceMoved(err)
 	}
 	return checkSourceLives(ctx, c, c.state.Newest())

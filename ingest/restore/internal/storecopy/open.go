@@ -47,7 +47,7 @@ func (c *Copier) open(ctx context.Context) error {
 		}
 	}
 
-	mark, err := marker.Read(ctx, c.o.From)
+	mark, err := marker.ReadCurrent(ctx, c.o.From)
 	if errors.Is(err, marker.ErrMoved) {
 		return sourceMoved(err)
 	}
