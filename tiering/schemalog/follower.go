@@ -21,6 +21,8 @@ const (
 	window = 16
 	// requestWithin bounds each request to the store.
 	requestWithin = 10 * time.Second
+	// checkEvery is how often the last entry is looked for. A new broker would give the ids of a lost one out again.
+	checkEvery = 20 * time.Second
 )
 
 // follower applies the bucket's entries to a state. It belongs to one goroutine.
@@ -36,6 +38,8 @@ type follower struct {
 	// verified is set while asking for the next number is enough. After a start or a failure much time
 	// may have passed, in which the bucket may have lost objects.
 	verified bool
+	// checkedAt is when the last entry was last looked for.
+	checkedAt time.Time
 }
 
 func newFollower(o Options) *follower {
@@ -95,6 +99,10 @@ func (f *follower) append(ctx context.Context, e *schema.Entry) error {
 
 // catchUp applies all entries that the bucket has.
 func (f *follower) catchUp(ctx context.Context) error {
+	if f.verified && f.last != nil && time.Since(f.checkedAt) >= checkEvery {
+		f.verified = f.checkLast(ctx) == nil && f.last != nil
+	}
+
 	for f.verified {
 		line, err := f.read(ctx, f.entryKey(f.state.Number()+1))
 		if errors.Is(err, object.ErrNotFound) {
@@ -124,6 +132,7 @@ func (f *follower) checkLast(ctx context.Context) error {
 	}
 
 	number := f.state.Number()
+	f.checkedAt = time.Now()
 	err := f.compare(ctx, number, f.last)
 	if errors.Is(err, object.ErrNotFound) && !f.o.ReadOnly {
 		f.o.Logger.Error("the bucket has lost entries of the schema registry's log: this broker puts back those that it has", "entry", f.entryKey(number))
