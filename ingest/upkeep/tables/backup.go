@@ -49,7 +49,7 @@ func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64
 		return nil, err
 	}
 
-	v, err := b.loadVersion(ctx, prefix, number, file.Size)
+	v, err := loadNewest(ctx, b, prefix, number, file.Size)
 	if err != nil || v.Current() == nil {
 		return nil, err
 	}

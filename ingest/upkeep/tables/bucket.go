@@ -190,7 +190,7 @@ func (b Bucket) load(ctx context.Context, prefix string) (*Version, error) {
 	if version == 0 {
 		return &Version{Table: newTable()}, nil
 	}
-	return b.loadVersion(ctx, prefix, version, file.Size)
+	return loadNewest(ctx, b, prefix, version, file.Size)
 }
 
 func (b Bucket) loadVersion(ctx context.Context, prefix string, version, size int64) (_ *Version, err error) {
@@ -213,6 +213,9 @@ func (b Bucket) loadVersion(ctx context.Context, prefix string, version, size in
 
 	if err != nil {
 		return nil, damaged(key, err)
+	}
+	if err := checkSum(ctx, b, key, v); err != nil {
+		return nil, err
 	}
 	return v, nil
 }

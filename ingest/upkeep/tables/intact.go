@@ -1,0 +1,65 @@
+package tables
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"thermocline/tiering/object"
+)
+
+// No other object names a metadata file with its checksum. This file checks those of tables that outlive
+// their topics, whose rows cannot be written again.
+
+// hintBytes is more than the digits of any version.
+const hintBytes = 32
+
+// checkSum holds a metadata file against the checksum that the store has of it, if any.
+func checkSum(ctx context.Context, b Bucket, key string, v *Version) error {
+	if !v.Outlives {
+		return nil
+	}
+
+	info, err := b.Store.Head(ctx, key)
+	if isTorn(err) {
+		return damaged(key, err)
+	}
+
+	if found := object.CRC32C(v.File); err == nil && info.HasCRC && found != info.CRC32C {
+		return damaged(key, fmt.Errorf("expected the checksum %08x, found %08x", info.CRC32C, found))
+	}
+	return err
+}
+
+// loadNewest is loadVersion for the last one that the store lists. It fails if a later one was committed, and is lost.
+func loadNewest(ctx context.Context, b Bucket, prefix string, version, size int64) (*Version, error) {
+	v, err := b.loadVersion(ctx, prefix, version, size)
+	if err != nil || !v.Outlives {
+		return v, err
+	}
+
+	hinted, err := hinted(ctx, b, prefix)
+	if err != nil || hinted <= version {
+		return v, err
+	}
+
+	// It may have been committed since the listing.
+	key := prefix + metadataName(hinted)
+	if _, err = b.Store.Head(ctx, key); errors.Is(err, object.ErrNotFound) {
+		return nil, damaged(key, fmt.Errorf("%s names it; without that object the table goes on from version %d, and may lack rows", hintName, version))
+	}
+	return v, err
+}
+
+// hinted returns the version that a table's hint names, or 0.
+func hinted(ctx context.Context, b Bucket, prefix string) (int64, error) {
+	text := make([]byte, hintBytes)
+	n, err := b.Store.GetRange(ctx, prefix+hintName, 0, text)
+	if errors.Is(err, object.ErrNotFound) || isTorn(err) {
+		return 0, nil
+	}
+
+	version, _ := strconv.ParseInt(string(text[:n]), 10, 64) // A damaged hint says nothing, and the next commit replaces it.
+	return version, err
+}

@@ -1,0 +1,71 @@
+package lives
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"testing"
+
+	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// newestMetadata is the key of the only table's last metadata file, of fewer than ten.
+func newestMetadata(b *bucket) string {
+	isOther := func(key string) bool { return !strings.HasSuffix(key, ".metadata.json") }
+	return slices.Max(slices.DeleteFunc(keysIn(b, string(format.FolderTables)), isOther))
+}
+
+func (s scene) expectLostRows(store object.Store, key string) {
+	plan, err := restore.Look(s.ctx, restore.Options{Store: store})
+	if s.must(err); len(plan.Gaps) != 1 || !strings.Contains(plan.Gaps[0].Reason, key) {
+		s.failf("expected a gap that names %s, found %v", key, plan.Gaps)
+	}
+}
+
+func TestTheLossOfATablesNewestVersionIsNoticed(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.addRows(p)
+		s.stop()
+
+		key := newestMetadata(s.bucket)
+		s.bucket.take(key)
+
+		s.expectLostRows(s.bucket.Store, key)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, key)
+	})
+}
+
+// rotting returns one object with other bytes than it has the checksum of.
+type rotting struct {
+	object.Store
+	key string
+}
+
+func (r *rotting) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	n, err := r.Store.GetRange(ctx, key, offset, p)
+	if at := bytes.Index(p[:n], []byte(`"name":"value"`)); at >= 0 && key == r.key {
+		copy(p[at:], `"name":"valve"`)
+	}
+	return n, err
+}
+
+func TestATablesMetadataIsHeldAgainstItsChecksum(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.addRows(s.createTable())
+		s.stop()
+
+		rotten := &rotting{s.bucket.Store, newestMetadata(s.bucket)}
+		s.expectLostRows(rotten, rotten.key)
+
+		prefix, _, _ := strings.Cut(rotten.key, "metadata/")
+		if _, err := (tables.Bucket{Store: rotten, Cluster: clusterID}).Backup(s.ctx, prefix, 0); !tables.Damaged(err) {
+			s.failf("expected a copier to find damage, found %v", err)
+		}
+	})
+}
