@@ -63,7 +63,7 @@ with --old-store when that store is back. It then lists what only the old site h
 	flags.BoolVar(&p.planned, "planned", false, "the first site runs: have it hand everything over")
 	flags.DurationVar(&p.timeout, "timeout", 2*time.Minute, "with --planned, how long the first site may take to upload everything")
 	flags.BoolVar(&p.cancel, "cancel", false, "give up a promotion that has not ended: the first site takes writes again")
-	flags.BoolVar(&p.force, "force", false, "promote after a loss although a broker of the first site responds")
+	flags.BoolVar(&p.force, "force", false, "promote after a loss although a broker of the first site responds, or another copy was promoted")
 	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")
 	flags.BoolVar(&p.drill, "drill", false, "change nothing: start a throw-away cluster on the copy, and read all records")
 	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only the oldest and the newest records of each partition")
@@ -195,6 +195,9 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	if err := p.checkLost(ctx, plan, promotion.Say); err != nil {
 		return err
 	}
+	if err := p.checkNoOtherSite(ctx, promotion.Copy); err != nil {
+		return err
+	}
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
 	if err != nil {
 		return fmt.Errorf("%w. Run this again", err)
@@ -239,6 +242,19 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 
 	if p.knock(ctx, plan, k) != nil && ctx.Err() == nil {
 		return errors.New("a broker of the first site still responds. --planned loses nothing; --force goes on, and loses what the copy lacks. Nothing was changed")
+	}
+	return ctx.Err()
+}
+
+// checkNoOtherSite refuses if the store that store.copy.url names was promoted already. That is often the lost
+// site's store, so one that does not respond is no obstacle.
+func (p *promoting) checkNoOtherSite(ctx context.Context, store object.Store) error {
+	if p.force {
+		return nil
+	}
+
+	if err := p.askCopy(ctx, store); errors.Is(err, restore.ErrReplaced) {
+		return fmt.Errorf("%w. If that site is lost too, add --force, and name its store with --old-store once that is back. Nothing was changed", err)
 	}
 	return ctx.Err()
 }

@@ -124,7 +124,9 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		return each("topic", r.topics, func(name string) error { return restoreTopic(cmd, &r.cluster, store, name, o.To, r.dryRun) })
 	}
 	if o.IgnorePromotion = r.ignorePromotion; !r.dryRun && !r.ignorePromotion {
-		if err := r.askCopy(ctx, store); err != nil {
+		if err := r.askCopy(ctx, store); errors.Is(err, restore.ErrReplaced) {
+			return fmt.Errorf("%w. If that site is lost too, add --ignore-promotion --skip-offsets", err)
+		} else if err != nil {
 			o.Say("It is not known whether the copy was promoted. If it was, the restored brokers refuse writes once they reach it: %v", err)
 		}
 	}

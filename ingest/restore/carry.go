@@ -101,8 +101,8 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 			return err
 		}
 	}
-	if lowered != nil {
-		if err := lowered.write(ctx, o.Store, p.Cluster); err != nil {
+	for _, ends := range lowered {
+		if err := ends.write(ctx, o.Store, p.Cluster); err != nil {
 			return err
 		}
 	}

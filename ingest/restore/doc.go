@@ -57,6 +57,8 @@
 //	<cluster>/handovers/<owner>.ends      how far a promotion has the life of that owner: one line
 //	                                      of JSON (Ends), with each topic's partitions in order
 //
-//	{"v":1,"topics":{"<id>":[{"end":812,"first":100,"aborted":[[<producer>,<first>,<last>]]}]},
-//	 "schemas":17,"digests":{"topic flights":<checksum>,…}}
+//	{"v":1,"topics":{"<id>":[{"end":812,"first":100,"outlives":true,"aborted":[[<producer>,<first>,<last>]]}]},
+//	 "checkpoint":412,"schemas":17,"digests":{"topic flights":<checksum>,…}}
+//
+// With "hidden":true all ends are 0, since a restore has gone back to before that life.
 package restore

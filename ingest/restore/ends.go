@@ -17,7 +17,10 @@ import (
 	"thermocline/wal/sleep"
 )
 
-const endsVersion = 1
+const (
+	endsVersion = 1
+	endsSuffix  = ".ends"
+)
 
 var (
 	// ErrNotReplaced means that no promotion has put one store's cluster in the place of the other one's.
@@ -35,15 +38,17 @@ type Ends struct {
 	Schemas uint64 `json:"schemas,omitempty"`
 	// Digests are metadata.CutDigests of the checkpoint that was promoted. Version 0.3.0 leaves them out too.
 	Digests map[string]uint32 `json:"digests,omitzero"`
+	// Checkpoint is the number of that checkpoint. Version 0.3.0 leaves it out as well.
+	Checkpoint uint64 `json:"checkpoint,omitempty"`
+	// Hidden tells that a site's restores hide which of the replaced site's records the promoted site has.
+	Hidden bool `json:"hidden,omitempty"`
 
 	// owner is the life that was replaced.
 	owner string
-	// unknown tells that the replaced site's restores hide which of its records the promoted site has.
-	unknown bool
 }
 
 // Unknown tells that all records count as missing, although the promoted site may have many of them.
-func (e *Ends) Unknown() bool { return e.unknown }
+func (e *Ends) Unknown() bool { return e.Hidden }
 
 // End is how far a promoted site has one partition.
 type End struct {
@@ -51,6 +56,8 @@ type End struct {
 	Offset int64 `json:"end"`
 	// First is the offset from which it has everything, if the topic's table outlives its records.
 	First int64 `json:"first,omitempty"`
+	// Outlives tells that the table did so at the promotion. Version 0.3.0 leaves both out.
+	Outlives bool `json:"outlives,omitempty"`
 	// Aborted are the transactions below it that the promotion has aborted: producer id, first offset, last offset.
 	Aborted [][3]int64 `json:"aborted,omitempty"`
 }
@@ -72,7 +79,7 @@ func (e *Ends) of(k partition.Key) End {
 	return list[k.Partition]
 }
 
-func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + ".ends" }
+func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + endsSuffix }
 
 func (e *Ends) write(ctx context.Context, store object.Store, cluster string) error {
 	return storecopy.WriteJSON(ctx, store, endsKey(cluster, e.owner), e)
@@ -80,7 +87,7 @@ func (e *Ends) write(ctx context.Context, store object.Store, cluster string) er
 
 // endsOf must come before the plan's offsets are skipped.
 func endsOf(ctx context.Context, store object.Store, plan *Plan) (*Ends, error) {
-	ends := &Ends{V: endsVersion, Topics: map[string][]End{}, owner: plan.Cut.Owner}
+	ends := &Ends{V: endsVersion, Topics: map[string][]End{}, Checkpoint: plan.Cut.Number, owner: plan.Cut.Owner}
 	for _, t := range plan.Topics {
 		if !t.HasSlots() {
 			ends.Topics[t.ID.String()] = make([]End, len(t.Shards))
@@ -114,7 +121,8 @@ func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) err
 	}
 	for _, t := range kept {
 		for n := range t.logStarts {
-			e.Topics[t.topic.ID.String()][n].First = t.first(n)
+			end := &e.Topics[t.topic.ID.String()][n]
+			end.First, end.Outlives = t.first(n), true
 		}
 	}
 
@@ -126,22 +134,6 @@ func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) err
 	rows := metadata.RestoredRows(cutRows(plan.Cut), metadata.ClusterInfo{}, plan.found, plan.deleted)
 	e.Digests, err = metadata.CutDigests(rows)
 	return err
-}
-
-// lowerEnds returns the ends of a promoted site that is taken back to a time before its promotion, or nil for any other restore.
-func lowerEnds(ctx context.Context, o *Options, plan *Plan) (*Ends, error) {
-	if o.To.IsZero() {
-		return nil, nil
-	}
-
-	_, err := o.Store.Head(ctx, endsKey(plan.Cluster, plan.Cut.Owner))
-	if errors.Is(err, object.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return endsOf(ctx, o.Store, plan)
 }
 
 // ReadEnds reads from a promoted site's store how far it has the records of a replaced site's store.
@@ -173,7 +165,7 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 	}
 
 	// The site may have been restored since it was replaced.
-	all, err := newestOwners(ctx, replaced, cluster)
+	all, err := replacedLives(ctx, replaced, cluster)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
 	}

@@ -3,8 +3,10 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore/internal/storecopy"
@@ -21,6 +23,9 @@ import (
 // For example, site A has the owner a1 when its copy is promoted. A is restored as a2, with the former
 // owner a1. Its brokers find the handover for a1 in the copy, and refuse writes. The promoted site has no
 // former owner, because it was founded in a copy.
+//
+// Two copies of A can both be promoted. Neither site can tell which is to stay, so a person decides: the
+// promotion that is given the other's store as the old one fences that site.
 
 // owners returns the owner of a checkpoint's cluster, and then the former ones.
 func owners(c *format.Cut) ([]string, error) {
@@ -79,7 +84,62 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 	if err != nil || !h.Final() {
 		return err
 	}
-	return h.WriteOver(ctx, store, cluster, all[0])
+
+	// In a store that is a copy itself, a handover would pass for that of its own promotion.
+	newest, err := newestHead(ctx, store, cluster)
+	if err != nil {
+		return err
+	}
+	if limit, _ := storecopy.ReadLimit(ctx, store, newest); limit == nil {
+		return h.WriteOver(ctx, store, cluster, all[0])
+	}
+
+	decidedThere, err := h.DecidedIn(ctx, copied, cluster, all[0])
+	if decidedThere {
+		return fmt.Errorf("%w at %s, by the one with the store %s, which store.copy.url names. To go back, copy that one here, and run `thermocline promote --planned`",
+			ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
+	}
+	return err
+}
+
+// promotedFrom returns the life whose copy a store was, if a cluster has been founded there. Otherwise it returns "".
+func promotedFrom(ctx context.Context, store object.Store, cluster, owner string) (string, error) {
+	state, err := storecopy.ReadState(ctx, store, cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+
+	point, err := promotedPoint(ctx, store, cluster, state)
+	if point == nil || point.Owner == owner || state.Coming != nil && state.Coming.Owner == owner {
+		return "", err
+	}
+	return cmp.Or(point.Owner, storecopy.FirstOwner), err
+}
+
+// replacedLives returns the owners in whose place a promotion may have replaced a store's cluster, the latest first.
+// The life whose copy the store was counts only once the cluster has been fenced: a copier must not do that by itself.
+func replacedLives(ctx context.Context, store object.Store, cluster string) ([]string, error) {
+	all, err := newestOwners(ctx, store, cluster)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+
+	h, err := storecopy.ReadHandover(ctx, store, cluster, all[0])
+	if err != nil && !damaged(err) {
+		return nil, err
+	}
+	if !h.Final() {
+		return all, nil
+	}
+
+	copied, err := promotedFrom(ctx, store, cluster, all[0])
+	if copied != "" {
+		all = append(all, copied)
+	}
+	return all, err
 }
 
 // allowForRestores lowers the ends to where the replaced site's present life began, after so many restores since its
@@ -98,12 +158,7 @@ func (e *Ends) allowForRestores(ctx context.Context, replaced object.Store, last
 		}
 	}
 
-	e.unknown = began == nil
-	for id, partitions := range e.Topics {
-		for number := range partitions {
-			partitions[number].Offset = min(partitions[number].Offset, began[numbered{id, int32(number)}])
-		}
-	}
+	e.lowerTo(began)
 	return nil
 }
 
@@ -144,15 +199,35 @@ func endsAtRestore(ctx context.Context, store object.Store, later *format.Cut) (
 	return ends, nil
 }
 
-// tellDescendant passes a final handover on to the cluster that was restored in the old store since it was copied.
+// tellDescendant passes a final handover on to a cluster in the old store that descends from the replaced one.
+// It was restored there since it was copied, or founded in another copy.
 func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) error {
 	if !h.Final() {
 		return nil
 	}
 
 	all, err := newestOwners(ctx, p.Old, p.cluster)
-	if err != nil || len(all) == 0 || !slices.Contains(all[1:], cmp.Or(p.owner, storecopy.FirstOwner)) {
+	if err != nil || len(all) == 0 {
 		return err
 	}
+
+	replaced := cmp.Or(p.owner, storecopy.FirstOwner)
+	if !slices.Contains(all[1:], replaced) {
+		if sibling, err := p.isSibling(ctx, all[0]); !sibling {
+			return err
+		}
+	}
 	return h.WriteOver(ctx, p.Old, p.cluster, all[0])
+}
+
+// isSibling tells whether a life in the old store was founded in another copy of the replaced cluster.
+func (p *Promotion) isSibling(ctx context.Context, owner string) (bool, error) {
+	copied, err := promotedFrom(ctx, p.Old, p.cluster, owner)
+	if err != nil || copied != cmp.Or(p.owner, storecopy.FirstOwner) {
+		return false, err
+	}
+
+	// The old store may be the promoted one under another name, or a copy of it by another tool.
+	own, err := newestOwners(ctx, p.Copy, p.cluster)
+	return err == nil && !slices.Contains(own, owner), err
 }

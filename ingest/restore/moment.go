@@ -294,7 +294,7 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 	}
 
 	if p.Copy != nil {
-		ids = slices.Collect(maps.Keys(p.Copy.Shards))
+		ids = idsInCopy(p, ids)
 	}
 
 	if p.Cut.Number == 0 {
@@ -331,6 +331,20 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 
 	slices.Sort(ids)
 	return slices.Compact(ids), nil
+}
+
+// idsInCopy adds to the shards of a copy's point those of a round that was cut off, which may have come in any order.
+func idsInCopy(p *moment, withSegments []uint32) (ids []uint32) {
+	ids = slices.Collect(maps.Keys(p.Copy.Shards))
+	if p.readOnly || len(ids) == 0 {
+		return ids
+	}
+
+	seen := slices.Concat(ids, withSegments, slices.Collect(maps.Keys(p.unfinished)))
+	for id, last := slices.Max(ids)+1, slices.Max(seen); id <= last; id++ {
+		ids = append(ids, id)
+	}
+	return ids
 }
 
 // eachShard calls fn for several shards at the same time.

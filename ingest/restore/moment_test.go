@@ -214,7 +214,8 @@ func TestLostSnapshotAfterAMove(t *testing.T) {
 			f.checkpoint()
 			f.loseSnapshot(owner)
 			p := looked(t, f.store, time.Time{})
-			if got := bounds(t, p, "t"); got != [2]int64{0, want} || len(p.Gaps) > 0 || p.Shards[0].State.Slot(0).Len() != 1 {
+			ofRecords := slices.ContainsFunc(p.Gaps, func(g Gap) bool { return !strings.Contains(g.Reason, "returns from an older snapshot") })
+			if got := bounds(t, p, "t"); got != [2]int64{0, want} || ofRecords || p.Shards[0].State.Slot(0).Len() != 1 {
 				t.Errorf("back %v: offsets %v, gaps %v, %d records in the slot", back, got, p.Gaps, p.Shards[0].State.Slot(0).Len())
 			}
 		})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"time"
@@ -174,11 +175,22 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 	if err := checkTables(ctx, p, &o); err != nil {
 		return nil, err
 	}
+	checkSnapshots(p)
 	if err := checkSchemas(ctx, p, o.Store); err != nil {
 		return nil, err
 	}
 	p.cutBack()
 	return p, p.signs(ctx, &o)
+}
+
+// checkSnapshots adds a gap for each shard that returns from an older snapshot than the checkpoint's.
+func checkSnapshots(p *Plan) {
+	for _, s := range p.Shards {
+		if s.ago > 0 {
+			reason := fmt.Sprintf("shard %d returns from an older snapshot, since one is missing or damaged: its groups lack what they have committed since", s.ID)
+			p.Gaps = append(p.Gaps, Gap{Partition: anyPartition, Reason: reason, Shard: s.ID})
+		}
+	}
 }
 
 // signs reads what tells of the former cluster's life.

@@ -98,9 +98,9 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	}
 
 	p.whole = state.Newest()
-	point := p.whole
-	if state.Coming != nil {
-		point = state.Coming
+	point, err := promotedPoint(ctx, p.Copy, p.cluster, state)
+	if err != nil {
+		return false, fmt.Errorf("%s: %w", p.Copy, err)
 	}
 	if point == nil || newest == nil {
 		return false, fmt.Errorf("%s is a copy whose first round has not ended: run `thermocline store copy` again: %w", p.Copy, ErrNothing)
@@ -226,7 +226,7 @@ func (p *Promotion) checkOld(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, oldStoreWithin)
 	defer cancel()
 
-	mark, err := marker.Read(ctx, p.Old)
+	mark, err := marker.ReadCurrent(ctx, p.Old)
 	if err != nil {
 		return fmt.Errorf("the old store %s: %w", p.Old, err)
 	}

@@ -171,7 +171,8 @@ func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause err
 	case errors.Is(err, errDecided):
 		return errors.Join(cause, err)
 	case err != nil:
-		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel`", cause, err)
+		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel`. "+
+			"If the copy is lost for good, delete %s in the old store, and restart the old brokers", cause, err, storecopy.HandoverKey(p.cluster, p.owner))
 	}
 	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again; see that the copier runs", cause)
 }

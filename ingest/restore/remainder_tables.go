@@ -121,7 +121,13 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 		for n := range t.logStarts {
 			got := ends.of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
 
-			lost := present[t.topic.ID].lostSince(t, n)
+			now := present[t.topic.ID]
+			lost := now.lostSince(t, n)
+
+			// Until the promoted site's table began to outlive its topic, it gave rows up that the old site was to keep.
+			if !got.Outlives && n < len(now.logStarts) {
+				lost = max(lost, now.first(n))
+			}
 			first := max(got.First, min(lost, got.Offset))
 
 			rows = append(rows, t.rowsWithin(n, 0, first)...)

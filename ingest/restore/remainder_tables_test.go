@@ -30,7 +30,8 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"the table is lost":            {End{Offset: 500}, whole, keptTable{topic: topic, logStarts: []int64{400}}, "0 to 399"},
 		"it has begun anew":            {End{Offset: 500}, whole, table(450, 600, 550, 450), "0 to 449"},
 		"its newest version is lost":   {End{Offset: 500}, whole, table(0, 200, 400, 0), "0 to 399"},
-		"retention or a trim":          {End{Offset: 500}, whole, table(300, 600, 550, 0), ""},
+		"retention or a trim":          {End{Offset: 500, Outlives: true}, whole, table(300, 600, 550, 0), ""},
+		"it outlives only since later": {End{Offset: 500}, whole, table(300, 600, 550, 0), "0 to 299"},
 		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string

@@ -450,6 +450,7 @@ func (b *backup) checkRestore(checkpoints []*checkpoint, to time.Time) (*cluster
 		h = b.latest[c.Owner]
 	}
 
+	plan.Gaps = b.gapsOfRecords(r, plan.Gaps)
 	b.checkGaps(r, h, plan.Gaps)
 	got := b.readPlan(plan, b.shadow)
 	a := b.checkPlan(r, h, got, plan.Gaps, said)

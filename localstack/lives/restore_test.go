@@ -162,6 +162,7 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 		l.failf("%s: it takes checkpoint %d, expected %d", r.what, plan.Cut.Number, c.Number)
 	}
 	h := l.historyOf(r)
+	plan.Gaps = l.gapsOfRecords(r, plan.Gaps)
 	l.checkGaps(r, h, plan.Gaps)
 	got := l.readPlan(plan, l.bucket)
 	a := l.checkPlan(r, h, got, plan.Gaps, said)
@@ -170,6 +171,15 @@ func (l *life) look(r *run) (*restore.Plan, *history) {
 	}
 	return plan, h.continued(got, func(e *event) (aborted, partial bool) {
 		return a.hidden[e] || e.transaction != nil && a.unseen[e.transaction] != nil && a.seen[e.transaction] == nil, false
+	})
+}
+
+// gapsOfRecords leaves out the gaps of schemas and snapshots that the life has taken away. They excuse no missing record.
+func (l *life) gapsOfRecords(r *run, gaps []restore.Gap) []restore.Gap {
+	return slices.DeleteFunc(gaps, func(g restore.Gap) bool {
+		ofSchemas := strings.Contains(g.Reason, string(format.FolderSchemaEntries)) || strings.Contains(g.Reason, "schema log")
+		ofSnapshot := strings.Contains(g.Reason, "returns from an older snapshot")
+		return ofSchemas && l.registry.lost || ofSnapshot && r.damaged()
 	})
 }
 

@@ -22,6 +22,8 @@ type registry struct {
 	given map[string]int32
 	// clusters name those that write into this bucket: the present one, and former ones that may live on.
 	clusters []string
+	// lost tells that entries have been taken away.
+	lost bool
 }
 
 func newRegistry(seed uint64) *registry {
@@ -86,5 +88,5 @@ func (l *life) loseNewestSchemas() {
 		l.bucket.take(key)
 		r.due[r.given[key]] = false
 	}
-	r.clusters = nil
+	r.clusters, r.lost = nil, true
 }

@@ -90,11 +90,10 @@ func (r *round) readCheckpoints(ctx context.Context) error {
 	}
 	slices.Reverse(r.fresh)
 
-	if r.last != nil && len(r.fresh) > 0 && r.newest().Owner != r.last.Owner && r.newest().restored <= r.last.Checkpoint {
-		return fmt.Errorf("the source %s was restored from an earlier state than the copy has, so their histories differ. Keep this copy, and begin another in an empty place: %w",
-			r.o.From, ErrRefused)
+	if r.last == nil || len(r.fresh) == 0 || r.newest().Owner == r.last.Owner {
+		return nil
 	}
-	return nil
+	return checkNewLifeHasAll(ctx, r)
 }
 
 // checkNotReplaced refuses a source whose site has been replaced, because its copy would look fresh for ever.

@@ -87,7 +87,7 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 // Decide settles for good whether the promotion with h's token is carried out or cancelled, whichever command
 // asks first. It returns the stage that has won.
 func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owner string) (Stage, error) {
-	key, body := fmt.Sprintf("%s.%d", HandoverKey(cluster, owner), h.Token), []byte(h.Stage)
+	key, body := h.decisionKey(cluster, owner), []byte(h.Stage)
 
 	err := store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)})
 	if !errors.Is(err, object.ErrExists) {
@@ -102,6 +102,19 @@ func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owne
 		return won, nil
 	}
 	return "", fmt.Errorf("%s: expected %q or %q, found %.40q. Delete it while no other promotion runs, and run this again: %w", key, Replaced, Cancelled, body, format.ErrCorrupt)
+}
+
+func (h *Handover) decisionKey(cluster, owner string) string {
+	return fmt.Sprintf("%s.%d", HandoverKey(cluster, owner), h.Token)
+}
+
+// DecidedIn tells whether a store is the copy whose promotion has written h. Others may have been told of it.
+func (h *Handover) DecidedIn(ctx context.Context, store object.Store, cluster, owner string) (bool, error) {
+	_, err := store.Head(ctx, h.decisionKey(cluster, owner))
+	if errors.Is(err, object.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // HandoversPrefix begins the keys of what promotions have written about a cluster's lives.

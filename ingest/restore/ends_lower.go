@@ -1,0 +1,79 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/tiering/object"
+)
+
+// lowerEnds returns the new ends of a promoted site that is taken back to a time before a promotion, one for each
+// life that was replaced since. It returns none for any other restore.
+func lowerEnds(ctx context.Context, o *Options, plan *Plan) (lowered []*Ends, _ error) {
+	if o.To.IsZero() {
+		return nil, nil
+	}
+
+	owners, err := replacedOwners(ctx, o.Store, plan.Cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, owner := range owners {
+		own := owner == cmp.Or(plan.Cut.Owner, storecopy.FirstOwner)
+		if later, err := replacedLater(ctx, o.Store, plan, owner); err != nil {
+			return nil, err
+		} else if !own && !later {
+			continue
+		}
+
+		ends, err := endsOf(ctx, o.Store, plan)
+		if err != nil {
+			return nil, err
+		}
+		if ends.owner = owner; !own { // That life may have given the same offsets to other records.
+			ends.lowerTo(nil)
+		}
+		lowered = append(lowered, ends)
+	}
+	return lowered, nil
+}
+
+// replacedOwners lists the lives of which a store has the ends.
+func replacedOwners(ctx context.Context, store object.Store, cluster string) (owners []string, _ error) {
+	prefix := storecopy.HandoversPrefix(cluster)
+
+	err := archive.ListAll(ctx, store, prefix, "", func(i object.Info) {
+		if owner, isEnds := strings.CutSuffix(strings.TrimPrefix(i.Key, prefix), endsSuffix); isEnds {
+			owners = append(owners, owner)
+		}
+	})
+	return owners, err
+}
+
+// replacedLater tells whether a life was replaced after a plan's checkpoint. Where its ends do not say,
+// that holds for every checkpoint which a copier has brought.
+func replacedLater(ctx context.Context, store object.Store, plan *Plan, owner string) (bool, error) {
+	ends, err := loadEnds(ctx, store, endsKey(plan.Cluster, owner))
+	switch {
+	case err != nil && !damaged(err):
+		return false, err
+	case err != nil || ends.Checkpoint == 0:
+		return plan.Copy != nil, nil
+	}
+	return ends.Checkpoint >= plan.Cut.Number, nil
+}
+
+// lowerTo takes each end down to an offset. Without any, nobody knows which records both sites have.
+func (e *Ends) lowerTo(offsets map[numbered]int64) {
+	e.Hidden = e.Hidden || offsets == nil
+
+	for id, partitions := range e.Topics {
+		for number := range partitions {
+			partitions[number].Offset = min(partitions[number].Offset, offsets[numbered{id, int32(number)}])
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/tiering/object"
+)
+
+// promotedPoint returns the point whose life a promotion replaces, or has replaced. It is nil if there is none.
+// A round that has announced another life counts only if its last checkpoint has come.
+func promotedPoint(ctx context.Context, store object.Store, cluster string, state *storecopy.State) (*storecopy.Point, error) {
+	whole, coming := state.Newest(), state.Coming
+	if whole == nil || coming == nil || coming.Owner == whole.Owner {
+		return cmp.Or(coming, whole), nil
+	}
+
+	last, err := archive.ReadHead(ctx, store, cluster, coming.Checkpoint)
+	if err == nil && last.Owner == coming.Owner {
+		return coming, nil
+	}
+	if err != nil && !damaged(err) {
+		return nil, err
+	}
+
+	// The promoted site may have deleted that checkpoint since.
+	_, err = store.Head(ctx, endsKey(cluster, coming.Owner))
+	if errors.Is(err, object.ErrNotFound) {
+		return whole, nil
+	}
+	return coming, err
+}
