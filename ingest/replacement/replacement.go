@@ -52,16 +52,19 @@ type Options struct {
 // Replacer carries out the planned changes of the shards that are led here.
 type Replacer struct {
 	o Options
+	// uploads belong to Run.
+	uploads uploads
 
 	mu    sync.Mutex
 	steps map[metadata.ShardID]Status
 }
 
 // New makes a Replacer; Run has it work.
-func New(o Options) *Replacer { return &Replacer{o: o} }
+func New(o Options) *Replacer { return &Replacer{o: o, uploads: uploads{o: o}} }
 
 // Run takes steps while any shard has a plan, until ctx ends.
 func (r *Replacer) Run(ctx context.Context) {
+	defer r.uploads.running.Wait()
 	changes := r.o.View.Subscribe()
 	defer changes.Close()
 	tick := time.NewTicker(stepEvery)
@@ -90,7 +93,10 @@ func (r *Replacer) pass(ctx context.Context) bool {
 		}
 		st := Status{Old: p.Old.ID.String(), New: p.New.ID.String()}
 		if at, ok := r.o.Replicas.Get(row.ID); ok && at.Leadership().Ready {
-			r.shortenCopy(ctx, at, p)
+			if !r.uploads.ended(ctx, at, row) {
+				planned[row.ID] = st
+				continue
+			}
 
 			step, cancel := context.WithTimeout(ctx, stepWithin)
 			got, err := r.step(step, at)

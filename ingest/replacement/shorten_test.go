@@ -38,21 +38,24 @@ func (w *world) register(at metadata.Replica) {
 func TestTheTailIsUploadedBeforeAReplicaMoves(t *testing.T) {
 	w := newWorld(t, 3)
 	w.write(1)
-	w.register(on(3))
+	for broker := 1; broker <= 3; broker++ {
+		w.register(on(broker))
+	}
 	w.join(4)
 
 	w.plan(metadata.Replacement{Old: on(3), New: metadata.Replica{ID: joining, Broker: 4}})
 	w.until(w.has(on(1).ID, on(2).ID, joining))
 
-	if w.uploads.Load() == 0 || w.lateUploads.Load() > 0 {
-		t.Errorf("expected uploads only before the copy, found %d, of which %d were later", w.uploads.Load(), w.lateUploads.Load())
+	if w.uploads.Load() != 1 || w.lateUploads.Load() > 0 {
+		t.Errorf("expected one upload before the copy, found %d, of which %d were later", w.uploads.Load(), w.lateUploads.Load())
 	}
 }
 
-func TestALostReplicaIsReplacedWithoutAnUpload(t *testing.T) {
+func TestAShardThatLacksAReplicaWaitsForNoUpload(t *testing.T) {
 	w := newWorld(t, 3)
 	w.write(1)
-	w.end(on(3).ID)
+	w.register(on(1))
+	w.register(on(3))
 	w.join(4)
 
 	w.plan(metadata.Replacement{Old: on(3), New: metadata.Replica{ID: joining, Broker: 4}})

@@ -223,7 +223,8 @@ func (g *rollbackGuard) err() error {
 
 func (g *rollbackGuard) tick() {
 	g.waiting++
-	if g.at.lead != 0 || !g.behind() {
+	waitsToJoin := g.st.last() == 0
+	if g.at.lead != 0 || waitsToJoin || !g.behind() {
 		g.waiting = 0
 	}
 
