@@ -17,10 +17,7 @@ import (
 	"thermocline/wal/sleep"
 )
 
-const (
-	endsVersion = 1
-	endsSuffix  = ".ends"
-)
+const endsVersion = 1
 
 var (
 	// ErrNotReplaced means that no promotion has put one store's cluster in the place of the other one's.
@@ -40,6 +37,8 @@ type Ends struct {
 	Digests map[string]uint32 `json:"digests,omitzero"`
 	// Checkpoint is the number of that checkpoint. Version 0.3.0 leaves it out as well.
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
+	// Point is how far the copy had come. A second copy that goes further must not follow the promoted site.
+	Point *storecopy.Point `json:"point,omitempty"`
 	// Hidden tells that a site's restores hide which of the replaced site's records the promoted site has.
 	Hidden bool `json:"hidden,omitempty"`
 
@@ -79,7 +78,9 @@ func (e *Ends) of(k partition.Key) End {
 	return list[k.Partition]
 }
 
-func endsKey(cluster, owner string) string { return storecopy.HandoverKey(cluster, owner) + endsSuffix }
+func endsKey(cluster, owner string) string {
+	return storecopy.HandoverKey(cluster, owner) + storecopy.EndsSuffix
+}
 
 func (e *Ends) write(ctx context.Context, store object.Store, cluster string) error {
 	return storecopy.WriteJSON(ctx, store, endsKey(cluster, e.owner), e)
@@ -87,7 +88,7 @@ func (e *Ends) write(ctx context.Context, store object.Store, cluster string) er
 
 // endsOf must come before the plan's offsets are skipped.
 func endsOf(ctx context.Context, store object.Store, plan *Plan) (*Ends, error) {
-	ends := &Ends{V: endsVersion, Topics: map[string][]End{}, Checkpoint: plan.Cut.Number, owner: plan.Cut.Owner}
+	ends := &Ends{V: endsVersion, Topics: map[string][]End{}, Checkpoint: plan.Cut.Number, Point: plan.Copy, owner: plan.Cut.Owner}
 	for _, t := range plan.Topics {
 		if !t.HasSlots() {
 			ends.Topics[t.ID.String()] = make([]End, len(t.Shards))
@@ -265,6 +266,9 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 	if err != nil {
 		return nil, false, errors.Join(ErrNotReplaced, err) // or nobody can tell
 	}
+	if limit, _ := storecopy.ReadLimit(ctx, o.To, last); limit != nil && !discard {
+		return nil, false, fmt.Errorf("the destination %s is a second copy, and no site's store: %w", o.To, ErrNotReplaced)
+	}
 	h, err := storecopy.ReadHandover(ctx, o.To, last.Cluster, last.Owner)
 	if err != nil {
 		return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
@@ -277,9 +281,8 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		}
 	}
 
-	// A restore does without the marker, but the copier that follows does not.
-	if _, err := marker.Read(ctx, o.From); err != nil {
-		return nil, false, fmt.Errorf("the source %s: %s: %w", o.From, format.MarkerKey, err)
+	if err := checkCanBeCopied(ctx, o.From, last.Cluster); err != nil {
+		return nil, false, fmt.Errorf("the source %s: %w", o.From, err)
 	}
 	promoted, err := Look(ctx, Options{Store: o.From})
 	if err != nil {
@@ -320,6 +323,23 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		return nil, false, err
 	}
 	return nil, true, storecopy.Discard(ctx, o.From, o.To, last.Cluster, missingKeys(promoted))
+}
+
+// checkCanBeCopied reads the objects of a promoted store that a restore does without, and the copier does not.
+func checkCanBeCopied(ctx context.Context, store object.Store, cluster string) error {
+	if _, err := marker.Read(ctx, store); err != nil {
+		return fmt.Errorf("%s: %w", format.MarkerKey, err)
+	}
+
+	_, err := storecopy.ReadState(ctx, store, cluster)
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return nil
+	case damaged(err):
+		return fmt.Errorf("%s is damaged, so nothing was deleted. It tells only of the time before the promotion: delete it and its spare, and run this again: %w",
+			storecopy.StateKey(cluster), format.ErrCorrupt)
+	}
+	return err
 }
 
 // tellReplaced writes a handover into a replaced site's store. Brokers that still run there must have acted on it before the next step.

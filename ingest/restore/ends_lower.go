@@ -47,7 +47,7 @@ func replacedOwners(ctx context.Context, store object.Store, cluster string) (ow
 	prefix := storecopy.HandoversPrefix(cluster)
 
 	err := archive.ListAll(ctx, store, prefix, "", func(i object.Info) {
-		if owner, isEnds := strings.CutSuffix(strings.TrimPrefix(i.Key, prefix), endsSuffix); isEnds {
+		if owner, isEnds := strings.CutSuffix(strings.TrimPrefix(i.Key, prefix), storecopy.EndsSuffix); isEnds {
 			owners = append(owners, owner)
 		}
 	})

@@ -125,7 +125,8 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 			lost := now.lostSince(t, n)
 
 			// Until the promoted site's table began to outlive its topic, it gave rows up that the old site was to keep.
-			if !got.Outlives && n < len(now.logStarts) {
+			// Ends without digests are of 0.3.0, and do not tell since when.
+			if ends.Digests != nil && !got.Outlives && n < len(now.logStarts) {
 				lost = max(lost, now.first(n))
 			}
 			first := max(got.First, min(lost, got.Offset))

@@ -39,7 +39,7 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 			want = []string{"table t, partition 0, offsets " + c.want}
 		}
 
-		ends := &Ends{Topics: map[string][]End{topic.ID.String(): {c.got}}}
+		ends := &Ends{Topics: map[string][]End{topic.ID.String(): {c.got}}, Digests: map[string]uint32{}}
 		if got := rowsLeftBehind(ends, []keptTable{c.old}, []keptTable{c.promoted}); !slices.Equal(got, want) {
 			t.Errorf("%s: expected %q, found %q", name, want, got)
 		}

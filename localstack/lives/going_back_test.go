@@ -139,3 +139,13 @@ func TestARestoreToBeforeThePromotionLeavesRecordsBehind(t *testing.T) {
 		}
 	})
 }
+
+func TestGoingBackReadsWhatTheCopierNeedsBeforeItDeletes(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+		for _, state := range []format.Folder{format.FolderCopyState, format.FolderSpareCopyState} {
+			s.to.write(state.In(clusterID), []byte("damaged"))
+		}
+		s.expectRefusal(true, format.ErrCorrupt, "delete it and its spare")
+	})
+}

@@ -38,6 +38,18 @@ func TestACopyDoesNotFollowAPromotedOneThatHadLess(t *testing.T) {
 		s.promote(s.to)
 		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: level.Store}))
 		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: ahead.Store}), restore.ErrCopyRefused, "histories differ")
+
+		// It does not pass for the old site either.
+		_, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: ahead.Store, Say: (&output{}).say}, false)
+		s.expect(err, restore.ErrNotReplaced, "second copy")
+
+		// A move leaves these behind.
+		for _, key := range s.to.Keys() {
+			if format.LayoutOf(key).Handling == format.Local {
+				s.to.take(key)
+			}
+		}
+		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: ahead.Store}), restore.ErrCopyRefused, "histories differ")
 	})
 }
 

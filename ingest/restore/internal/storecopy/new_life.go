@@ -2,9 +2,11 @@ package storecopy
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -18,18 +20,45 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 	}
 
 	// The source may have been another copy of the same life, which has come less far between two checkpoints.
-	state, err := ReadState(ctx, r.o.From, r.cluster)
-	if errors.Is(err, object.ErrNotFound) {
-		return nil
-	}
-	if err != nil {
+	promoted, err := foundedFrom(ctx, r)
+	if err != nil && !errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 
-	if promoted := state.Newest(); promoted != nil && promoted.Owner == r.last.Owner && r.last.goesBeyond(promoted) {
+	if promoted != nil && promoted.Owner == r.last.Owner && r.last.goesBeyond(promoted) {
 		return differ
 	}
 	return nil
+}
+
+// EndsSuffix follows a HandoverKey in the key of what a promotion records of the life that it replaces.
+const EndsSuffix = ".ends"
+
+// foundedFrom returns how far the source had come as a copy, or nil. A move leaves the copy's state
+// behind, and takes a promotion's record along.
+func foundedFrom(ctx context.Context, r *round) (*Point, error) {
+	state, err := ReadState(ctx, r.o.From, r.cluster)
+	if err == nil {
+		return state.Newest(), nil
+	}
+	if !errors.Is(err, object.ErrNotFound) {
+		return nil, err
+	}
+
+	info, err := r.o.From.Head(ctx, HandoverKey(r.cluster, r.last.Owner)+EndsSuffix)
+	if err != nil {
+		return nil, err
+	}
+	body := make([]byte, info.Size)
+	if err := r.transfer.read(ctx, info.Key, 0, body); err != nil {
+		return nil, err
+	}
+
+	var ends struct{ Point *Point }
+	if err := json.Unmarshal(body, &ends); err != nil {
+		return nil, fmt.Errorf("%s: expected JSON, found %.40q: %w", info.Key, body, format.ErrCorrupt)
+	}
+	return ends.Point, nil
 }
 
 // goesBeyond tells whether p has something that another point of the same life lacks.
