@@ -53,6 +53,20 @@ func TestACopyDoesNotFollowAPromotedOneThatHadLess(t *testing.T) {
 	})
 }
 
+func TestACopyWithALaterCheckpointIsToldThatTheHistoriesDiffer(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		ahead := s.duplicate(s.to)
+
+		s.grow(1)
+		s.must(s.round(restore.CopyOptions{To: ahead.Store}))
+		s.stop()
+
+		s.promote(s.to)
+		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: ahead.Store}), restore.ErrCopyRefused, "histories differ")
+	})
+}
+
 func TestACopyLearnsThatAnotherWasPromoted(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()

@@ -128,6 +128,11 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 	case r.last == nil:
 		return h.At, nil
 	}
+
+	// The source may be the promoted site itself, whose checkpoints have not passed the copy's yet.
+	if promotedThere, _ := h.DecidedIn(ctx, r.o.From, r.cluster, newest.Owner); promotedThere && len(r.fresh) == 0 {
+		return h.At, historiesDiffer(r)
+	}
 	return h.At, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
 		r.o.From, h.At.UTC().Format(time.RFC3339), h.Store, ErrRefused)
 }

@@ -13,10 +13,8 @@ import (
 // checkNewLifeHasAll refuses a source that was restored or promoted from an earlier state than the copy has.
 // The copy would go on with that history, and in time delete the records that only it has.
 func checkNewLifeHasAll(ctx context.Context, r *round) error {
-	differ := fmt.Errorf("the source %s was restored from an earlier state than the copy has, so their histories differ. "+
-		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
 	if r.newest().restored <= r.last.Checkpoint {
-		return differ
+		return historiesDiffer(r)
 	}
 
 	// The source may have been another copy of the same life, which has come less far between two checkpoints.
@@ -26,9 +24,14 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 	}
 
 	if promoted != nil && promoted.Owner == r.last.Owner && r.last.goesBeyond(promoted) {
-		return differ
+		return historiesDiffer(r)
 	}
 	return nil
+}
+
+func historiesDiffer(r *round) error {
+	return fmt.Errorf("the source %s was restored from an earlier state than the copy has, so their histories differ. "+
+		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
 }
 
 // EndsSuffix follows a HandoverKey in the key of what a promotion records of the life that it replaces.
