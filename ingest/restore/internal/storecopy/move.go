@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -142,6 +143,10 @@ func (m *Mover) begin(ctx context.Context) error {
 	}
 	m.cluster = m.mark.Cluster
 
+	if err := m.checkMayPause(ctx); err != nil {
+		return err
+	}
+
 	if there.State != marker.Filling || there.Cluster != m.cluster {
 		if err := m.checkEmpty(ctx); err != nil {
 			return err
@@ -157,6 +162,16 @@ func (m *Mover) begin(ctx context.Context) error {
 
 	// A mistake in the brokers' settings should show before a copy that may take days.
 	return m.awaitReady(ctx)
+}
+
+// checkMayPause tries the old store's keys before a copy that may take days. It creates an object that exists, which changes nothing.
+func (m *Mover) checkMayPause(ctx context.Context) error {
+	body := m.mark.Encode()
+	err := m.o.From.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: true})
+	if err != nil && !errors.Is(err, object.ErrExists) {
+		return fmt.Errorf("nothing was moved: the pause of the uploads is written to the old store %s, which needs room and keys that may write: %w", m.o.From, err)
+	}
+	return nil
 }
 
 func (m *Mover) checkEmpty(ctx context.Context) error {

@@ -350,7 +350,7 @@ func (s *moveScene) killInPause() {
 		if dead.Load() {
 			return faulty.ErrAway
 		}
-		if op.Kind == object.OpPut && op.Key == "cluster.json" {
+		if op.Kind == object.OpPut && op.Key == "cluster.json" && s.brokers[0].follower.Pausing() {
 			dead.Store(true)
 		}
 		return nil
@@ -432,6 +432,24 @@ func TestAMoveRefusesAStoreThatIsInUse(t *testing.T) {
 		}
 		if keys := s.next.Keys(); len(keys) != 1 {
 			s.t.Errorf("the refused store was changed: %q", keys)
+		}
+	})
+}
+
+func TestAMoveRefusesReadOnlyKeysBeforeItCopies(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		readOnly := faulty.New(s.old, 1)
+		readOnly.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut {
+				return object.NewError("put", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		o := s.options(nil)
+		o.From = readOnly
+		if err := s.move(o); !errors.Is(err, object.ErrDenied) || len(s.next.Keys()) > 0 {
+			s.t.Fatalf("expected a refusal and an empty store, found %v and %v", err, s.next.Keys())
 		}
 	})
 }
