@@ -69,3 +69,22 @@ func TestATablesMetadataIsHeldAgainstItsChecksum(t *testing.T) {
 		}
 	})
 }
+
+func TestATableWhoseFolderIsLostDoesNotBeginAgain(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+
+		for _, key := range keysIn(s.bucket, string(format.FolderTables)) {
+			s.bucket.take(key)
+		}
+		s.addRows(p)
+		s.stop()
+
+		if keys := keysIn(s.bucket, string(format.FolderTables)); len(keys) > 0 {
+			s.failf("expected no new table, found %v", keys)
+		}
+		s.expectLostRows(s.bucket.Store, "says that the table exists")
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, "says that the table exists")
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -96,7 +97,7 @@ func TestTheCopierMissesATableThatHasBegunAgain(t *testing.T) {
 		}
 		s.must(s.round(restore.CopyOptions{}))
 
-		for _, key := range keysIn(s.bucket, string(format.FolderTables)) {
+		for _, key := range slices.Concat(keysIn(s.bucket, string(format.FolderTables)), keysIn(s.bucket, string(format.FolderOutliving))) {
 			s.bucket.take(key)
 		}
 		s.addRows(p)

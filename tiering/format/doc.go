@@ -23,6 +23,7 @@
 //	<cluster>/moves/<shard>/<term>-<count> (package move)
 //	<cluster>/schemas/entries/<number>, and packs (package schemalog)
 //	<cluster>/tables/<topic>/<topic id>/… (package tables)
+//	<cluster>/outliving/<topic id> (package tables)
 //	<cluster>/handovers/<owner>, copy.json, copy.spare.json, promoted (package storecopy)
 //
 // LayoutOf looks a key up in the table of these folders.

@@ -12,6 +12,7 @@ const (
 	FolderSchemaEntries Folder = "schemas/entries/"
 	FolderSchemaPacks   Folder = "schemas/packs/"
 	FolderTables        Folder = "tables/"
+	FolderOutliving     Folder = "outliving/"
 	FolderInSync        Folder = "insync/"
 	FolderProgress      Folder = "progress/"
 	FolderErasure       Folder = "erasure/"
@@ -60,6 +61,7 @@ var layouts = []Layout{
 	{FolderSchemaEntries, Numbered},
 	{FolderSchemaPacks, Numbered},
 	{FolderTables, Numbered},
+	{FolderOutliving, Replaced},
 	{FolderInSync, Numbered},
 	{FolderProgress, Replaced},
 	{FolderErasure, Replaced},

@@ -45,6 +45,9 @@ func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64
 	if err == nil && number < least {
 		return nil, damaged(prefix+metadataName(least), object.ErrNotFound)
 	}
+	if err == nil && number == 0 {
+		return nil, checkIsNew(ctx, b, prefix)
+	}
 	if err != nil || number <= after {
 		return nil, err
 	}

@@ -174,7 +174,7 @@ func (b Bucket) newest(ctx context.Context, prefix string) (version int64, file 
 
 // Load returns a topic's table as it is now, or ErrNoTable.
 func (b Bucket) Load(ctx context.Context, t *metadata.Topic) (*Version, error) {
-	v, err := b.load(ctx, b.Prefix(t))
+	v, err := loadExpected(ctx, b, t)
 	if err == nil && v.Current() == nil {
 		return nil, ErrNoTable
 	}

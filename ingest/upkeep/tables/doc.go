@@ -41,6 +41,10 @@
 // The rows beyond those are removed, and the topic's are read from there. Retention waits for such a table, so
 // that the two always meet. A second store has one snapshot for each of its checkpoints (backup.go).
 //
+// Such a table must not begin again if its folder is lost, so one object outside says that it exists (existence.go):
+//
+//	<cluster>/outliving/<topic id>   the table's prefix and a newline, for people; only its presence counts
+//
 // # Erasure
 //
 // A table keeps a compacted topic's changelog, but not what compaction has removed behind a tombstone. Compaction tells

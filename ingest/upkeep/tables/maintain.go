@@ -109,6 +109,8 @@ type progress struct {
 	// bytes is the table's size, and outdated the part of it that waits for its repair.
 	bytes, outdated int64
 	undecoded       int64
+	// existenceRecorded tells that this broker has written the table's object in format.FolderOutliving.
+	existenceRecorded bool
 	// merging tells that the last round has merged files, and there may be more.
 	merging bool
 	// trimNoticed is since when the table has had rows below a log start, or zero.
@@ -174,6 +176,10 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		return commitEvery, err
 	}
 	p.remember(c, t, bounds)
+
+	if err := recordExistence(ctx, c, p); err != nil {
+		return commitEvery, err
+	}
 
 	if unread == nil && (w.hasWork(p, bounds) || p.pass != nil || w.purgeDue(t, p, &p.erasure)) {
 		return 0, nil

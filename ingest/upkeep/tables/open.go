@@ -17,7 +17,7 @@ var errStaleSettings = errors.New("the table was written with newer settings tha
 
 // open begins the next version of a topic's table. It first commits what a restore, an upgrade or new settings call for.
 func (w *writer) open(ctx context.Context, t *metadata.Topic) (*change, error) {
-	v, err := w.load(ctx, w.Prefix(t))
+	v, err := loadExpected(ctx, w.Bucket, t)
 	if err != nil {
 		return nil, err
 	}

@@ -192,7 +192,7 @@ func TestScrubDeletesNothingBeforeATableHasFollowedARestore(t *testing.T) {
 
 	p.restore++
 	var report tiering.ScrubReport
-	if must(t, p.scrub(t.Context(), p.Prefix(p.topic), false, false, &report)); report.Removed > 0 {
+	if must(t, p.scrub(t.Context(), p.topic, false, false, &report)); report.Removed > 0 {
 		t.Errorf("it has deleted %d objects", report.Removed)
 	}
 }

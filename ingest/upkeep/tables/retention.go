@@ -151,6 +151,9 @@ func (w *writer) removeOrphaned(ctx context.Context, prefix string) error {
 		}
 	}
 
+	if err := forgetExistence(ctx, w.Bucket, prefix); err != nil {
+		return err
+	}
 	_, err = w.deleteWhere(ctx, prefix, func(string) bool { return true })
 	return err
 }

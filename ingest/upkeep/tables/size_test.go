@@ -118,7 +118,7 @@ func TestScrubNamesDamageAndARewriteRefusesIt(t *testing.T) {
 	produce(log, 0, 10, func(int) time.Time { return now }, rng)
 	settle(t, w, topic, p)
 	scrub := func(verify bool) (r tiering.ScrubReport) {
-		if err := w.scrub(context.Background(), w.Prefix(topic), false, verify, &r); err != nil {
+		if err := w.scrub(context.Background(), topic, false, verify, &r); err != nil {
 			t.Fatal(err)
 		}
 		return r

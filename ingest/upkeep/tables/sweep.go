@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
@@ -156,6 +157,10 @@ func (b Bucket) deleteWhere(ctx context.Context, prefix string, dead func(name s
 // drop removes a table whose topic still exists. That is a commit like any other, so it is safe beside a broker
 // that switches the table on again. The empty version stays, and needs nothing of the last one but its number.
 func (w *writer) drop(ctx context.Context, prefix string) error {
+	if err := forgetExistence(ctx, w.Bucket, prefix); err != nil {
+		return err
+	}
+
 	version, _, err := w.newest(ctx, prefix)
 	if err != nil || version == 0 {
 		return err
@@ -201,7 +206,7 @@ func (w *writer) commitEmpty(ctx context.Context, prefix string, after int64) er
 }
 
 // scrub adds a table to a report: whether the current snapshot's objects are there, and what sweep deletes.
-func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, report *tiering.ScrubReport) error {
+func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bool, report *tiering.ScrubReport) error {
 	var last string // A manifest fails its check, and then fails to be read.
 	note := func(err error) error {
 		d, isDamage := errors.AsType[*damage](err)
@@ -223,11 +228,12 @@ func (w *writer) scrub(ctx context.Context, prefix string, dryRun, verify bool, 
 		return nil
 	}
 
-	v, err := w.load(ctx, prefix)
+	v, err := loadExpected(ctx, w.Bucket, t)
 	if err != nil || v.Current() == nil {
 		return note(err)
 	}
 
+	prefix := w.Prefix(t)
 	sizes, err := w.sizes(ctx, prefix)
 	if err != nil {
 		return err

@@ -309,7 +309,7 @@ func (t *Tables) reclaimed(asked map[*table]int) (bool, error) {
 func (t *Tables) Scrub(ctx context.Context, shard metadata.ShardID, dryRun, verify bool, report *tiering.ScrubReport) error {
 	for _, topic := range t.o.View.Topics() {
 		if Enabled(topic) && topic.ShardOf(0) == shard {
-			if err := t.writer.scrub(ctx, t.o.Prefix(topic), dryRun, verify, report); err != nil {
+			if err := t.writer.scrub(ctx, topic, dryRun, verify, report); err != nil {
 				return fmt.Errorf("the table of %s: %w", topic.Name, err)
 			}
 		}

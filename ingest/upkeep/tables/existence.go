@@ -1,0 +1,69 @@
+package tables
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"path"
+
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+)
+
+// A table whose folder was deleted looks like a new one. It would begin again with the topic's last week, and
+// nobody would miss the years before. So an object outside that folder records that the table exists.
+
+func existenceKey(b Bucket, prefix string) string {
+	return format.FolderOutliving.In(b.Cluster) + path.Base(prefix)
+}
+
+// recordExistence writes that object for a committed table that outlives its topic, once for each leader.
+func recordExistence(ctx context.Context, c *change, p *progress) error {
+	if !c.offsets.Outlives || c.table.Current() == nil || p.existenceRecorded {
+		return nil
+	}
+
+	text := []byte(c.prefix + "\n")
+	err := c.w.Store.Put(ctx, existenceKey(c.w.Bucket, c.prefix), bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
+	p.existenceRecorded = err == nil
+	return err
+}
+
+// forgetExistence comes before a table is removed on purpose.
+func forgetExistence(ctx context.Context, b Bucket, prefix string) error {
+	key := existenceKey(b, prefix)
+	failed, err := b.Store.Delete(ctx, []string{key})
+	return errors.Join(err, failed[key])
+}
+
+// checkIsNew fails for a table without a metadata file, if it has had one.
+func checkIsNew(ctx context.Context, b Bucket, prefix string) error {
+	key := existenceKey(b, prefix)
+	if _, err := b.Store.Head(ctx, key); errors.Is(err, object.ErrNotFound) {
+		return nil
+	} else if err != nil && !isTorn(err) {
+		return err
+	}
+
+	// The first version may have been committed since the caller's listing.
+	if version, _, err := b.newest(ctx, prefix); err != nil || version > 0 {
+		return err
+	}
+	return damaged(prefix+"metadata/", fmt.Errorf("it has no metadata file, and %s says that the table exists", key))
+}
+
+// loadExpected is load for a topic that has a table. It fails if that outlives the topic, and is gone.
+func loadExpected(ctx context.Context, b Bucket, t *metadata.Topic) (*Version, error) {
+	v, err := b.load(ctx, b.Prefix(t))
+	if err == nil && v.Version == 0 && settings.TableOf(t.Config).Outlives() {
+		err = checkIsNew(ctx, b, b.Prefix(t))
+	}
+
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
