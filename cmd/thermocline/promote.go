@@ -195,7 +195,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	if err := p.checkLost(ctx, plan, promotion.Say); err != nil {
 		return err
 	}
-	if err := p.checkNoOtherSite(ctx, promotion.Copy); err != nil {
+	if err := p.checkNoOtherSite(ctx, promotion); err != nil {
 		return err
 	}
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
@@ -248,13 +248,17 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 
 // checkNoOtherSite refuses if the store that store.copy.url names was promoted already. That is often the lost
 // site's store, so one that does not respond is no obstacle.
-func (p *promoting) checkNoOtherSite(ctx context.Context, store object.Store) error {
+func (p *promoting) checkNoOtherSite(ctx context.Context, promotion *restore.Promotion) error {
 	if p.force {
 		return nil
 	}
 
-	if err := p.askCopy(ctx, store); errors.Is(err, restore.ErrReplaced) {
+	err := p.askCopy(ctx, promotion.Copy)
+	if errors.Is(err, restore.ErrReplaced) {
 		return fmt.Errorf("%w. If that site is lost too, add --force, and name its store with --old-store once that is back. Nothing was changed", err)
+	}
+	if err != nil && ctx.Err() == nil {
+		promotion.Say("it is not known whether the store of store.copy.url was promoted too. If it was, name it with --old-store once it is back: %v", err)
 	}
 	return ctx.Err()
 }

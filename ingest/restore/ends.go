@@ -266,9 +266,15 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 	if err != nil {
 		return nil, false, errors.Join(ErrNotReplaced, err) // or nobody can tell
 	}
-	if limit, _ := storecopy.ReadLimit(ctx, o.To, last); limit != nil && !discard {
+
+	secondCopy, err := isCopy(ctx, o.To, last)
+	if err != nil {
+		return nil, false, err
+	}
+	if secondCopy && !discard {
 		return nil, false, fmt.Errorf("the destination %s is a second copy, and no site's store: %w", o.To, ErrNotReplaced)
 	}
+
 	h, err := storecopy.ReadHandover(ctx, o.To, last.Cluster, last.Owner)
 	if err != nil {
 		return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)

@@ -11,7 +11,6 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
-	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -84,13 +83,8 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if err != nil {
 		return info, err
 	}
-	if standsBy(ctx, store, cluster, c) {
-		return info, fmt.Errorf("store.url %s is a copy of cluster %s: this broker goes on by itself after `thermocline promote --config FILE`: %w", store, cluster, errStandby)
-	}
-	if newest, _ := newestHead(ctx, store, cluster); c == nil && newest != nil {
-		if why := checkNotReplaced(ctx, store, newest); errors.Is(why, ErrReplaced) {
-			return info, fmt.Errorf("store.url %w: %w", why, marker.ErrOtherStore)
-		}
+	if err := checkOwnSite(ctx, store, cluster, c); err != nil {
+		return info, err
 	}
 	if c == nil || unmarked {
 		return info, fmt.Errorf("store.url %s belongs to cluster %s, and this broker's etcd knows of no cluster. "+
@@ -107,17 +101,32 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 // errStandby is why a broker at a second site waits.
 var errStandby = fmt.Errorf("%w, which has not been promoted", marker.ErrOtherStore)
 
-// standsBy tells a copy whose newest checkpoint a copier has written. ready is that one if it could found a cluster.
-func standsBy(ctx context.Context, store object.Store, cluster string, ready *format.Cut) bool {
+// checkOwnSite fails for a copy, and for the store of a replaced site. ready is the newest checkpoint if that could found a cluster.
+func checkOwnSite(ctx context.Context, store object.Store, cluster string, ready *format.Cut) (err error) {
 	newest := ready
 	if newest == nil {
-		newest, _ = newestHead(ctx, store, cluster) // without it the broker waits too
+		newest, err = newestHead(ctx, store, cluster)
 	}
-	if newest == nil {
-		return false
+	if errors.Is(err, object.ErrUnavailable) {
+		return err
 	}
-	limit, _ := storecopy.ReadLimit(ctx, store, newest)
-	return limit != nil
+	if newest == nil { // The broker waits then, too.
+		return nil
+	}
+
+	copied, err := isCopy(ctx, store, newest)
+	if copied {
+		return fmt.Errorf("store.url %s is a copy of cluster %s: this broker goes on by itself after `thermocline promote --config FILE`: %w", store, cluster, errStandby)
+	}
+	if err != nil || ready != nil {
+		return err
+	}
+
+	err = checkNotReplaced(ctx, store, newest)
+	if err == nil || errors.Is(err, object.ErrUnavailable) {
+		return err
+	}
+	return fmt.Errorf("store.url %w: %w", err, marker.ErrOtherStore)
 }
 
 // ready returns the newest cut if a cluster is to be founded from it, else nil.

@@ -90,7 +90,11 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 	if err != nil {
 		return err
 	}
-	if limit, _ := storecopy.ReadLimit(ctx, store, newest); limit == nil {
+	secondCopy, err := isCopy(ctx, store, newest)
+	if err != nil {
+		return err
+	}
+	if !secondCopy {
 		return h.WriteOver(ctx, store, cluster, all[0])
 	}
 

@@ -89,9 +89,14 @@ func (p *moment) choose(ctx context.Context, o *Options) (err error) {
 	p.next = p.history.Cuts[0].Number + 1
 
 	// A copier that has just been ended may yet write the checkpoints that it has announced.
-	if state, err := storecopy.ReadState(ctx, o.Store, p.Cluster); err == nil && state.Coming != nil {
+	state, err := storecopy.ReadState(ctx, o.Store, p.Cluster)
+	if err != nil && !unreadable(err) {
+		return err
+	}
+	if err == nil && state.Coming != nil {
 		p.next = max(p.next, state.Coming.Checkpoint+1)
 	}
+
 	if p.history.Cuts, err = withoutIntruders(ctx, o, p.Cluster, p.history.Cuts); err != nil {
 		return err
 	}
@@ -333,6 +338,10 @@ func (p *moment) ids(ctx context.Context, o *Options, newer map[uint32]format.Na
 	return slices.Compact(ids), nil
 }
 
+// shardsAheadMax is how far a round may have come beyond a shard of which it has copied nothing. An object
+// with a yet higher number is a stray.
+const shardsAheadMax = 256
+
 // idsInCopy adds to the shards of a copy's point those of a round that was cut off, which may have come in any order.
 func idsInCopy(p *moment, withSegments []uint32) (ids []uint32) {
 	ids = slices.Collect(maps.Keys(p.Copy.Shards))
@@ -340,9 +349,15 @@ func idsInCopy(p *moment, withSegments []uint32) (ids []uint32) {
 		return ids
 	}
 
-	seen := slices.Concat(ids, withSegments, slices.Collect(maps.Keys(p.unfinished)))
-	for id, last := slices.Max(ids)+1, slices.Max(seen); id <= last; id++ {
-		ids = append(ids, id)
+	seen := slices.AppendSeq(withSegments, maps.Keys(p.unfinished))
+	slices.Sort(seen)
+
+	last := slices.Max(ids)
+	for _, id := range seen {
+		for last < id && id-last <= shardsAheadMax {
+			last++
+			ids = append(ids, last)
+		}
 	}
 	return ids
 }

@@ -121,13 +121,22 @@ func checkNotReplaced(ctx context.Context, store object.Store, newest *format.Cu
 	if err != nil || !h.Final() {
 		return err
 	}
-	if limit, _ := storecopy.ReadLimit(ctx, store, newest); limit != nil {
-		return nil
+	if copied, err := isCopy(ctx, store, newest); copied || err != nil {
+		return err
 	}
 
 	return fmt.Errorf("%s: %w at %s, by the one with the store %s. To go back, copy that here with `thermocline store copy`, and run `thermocline promote --planned`. "+
 		"If that site is lost too, `thermocline restore --ignore-promotion --skip-offsets` brings this one back as it was then",
 		store, ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
+}
+
+// isCopy tells whether a copier has written a store's newest checkpoint. A damaged state says nothing of that.
+func isCopy(ctx context.Context, store object.Store, newest *format.Cut) (bool, error) {
+	limit, err := storecopy.ReadLimit(ctx, store, newest)
+	if err != nil && !unreadable(err) {
+		return false, fmt.Errorf("%s: %w", store, err)
+	}
+	return limit != nil, nil
 }
 
 // newestHead reads a store's newest checkpoint without its rows. It is nil if there is none.

@@ -5,6 +5,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/tiering"
+	"thermocline/tiering/object"
 )
 
 // checkSchemas adds the lost entries of the schema registry's log to the damage of the first shard.
@@ -17,7 +18,9 @@ func (u *Upkeep) checkSchemas(ctx context.Context, id metadata.ShardID, w Wish, 
 	lost, err := u.Schemas(ctx, w)
 	for _, problem := range lost {
 		found.Damaged++
-		found.Damage = append(found.Damage, tiering.Damage{Object: "the schema registry's log", Problem: problem})
+		if len(found.Damage) < object.BatchKeysMax {
+			found.Damage = append(found.Damage, tiering.Damage{Object: "the schema registry's log", Problem: problem})
+		}
 	}
 	return err
 }

@@ -136,6 +136,9 @@ func TestShardsOfARoundThatWasCutOffReturnEmpty(t *testing.T) {
 		snapshot := format.Name{Kind: format.KindSnapshot, Shard: 4, Term: 2, Number: 9, Random: 1}
 		s.to.write(format.ObjectKey(clusterID, snapshot.Key()), []byte("of a later checkpoint"))
 
+		snapshot.Shard = 1000
+		s.to.write(format.ObjectKey(clusterID, snapshot.Key()), []byte("a stray"))
+
 		var shards []uint32
 		for _, named := range s.promote(s.to).Snapshots {
 			shards = append(shards, named.Object.Shard)

@@ -130,7 +130,11 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 	}
 
 	// The source may be the promoted site itself, whose checkpoints have not passed the copy's yet.
-	if promotedThere, _ := h.DecidedIn(ctx, r.o.From, r.cluster, newest.Owner); promotedThere && len(r.fresh) == 0 {
+	promotedThere, err := h.DecidedIn(ctx, r.o.From, r.cluster, newest.Owner)
+	if err != nil {
+		return began, fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if promotedThere && len(r.fresh) == 0 {
 		return h.At, historiesDiffer(r)
 	}
 	return h.At, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
