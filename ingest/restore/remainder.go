@@ -28,12 +28,15 @@ type Remainder struct {
 	Rows []string `json:"rows,omitempty"`
 	// Changes name the topics, users, ACLs, quotas and settings that the replaced site has changed since it was copied.
 	Changes []string `json:"changes,omitempty"`
+	// Trims describe the records that only the replaced site has deleted, and Groups name those that have offsets only there.
+	Trims  []string `json:"trims,omitempty"`
+	Groups []string `json:"groups,omitempty"`
 
 	// schemas is Ends.Schemas.
 	schemas uint64
 }
 
-// Empty tells that there is nothing of the kind.
+// Empty tells that there is nothing of the kind, but for Trims and Groups.
 func (r *Remainder) Empty() bool {
 	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Changes) == 0
 }
@@ -99,6 +102,8 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 
 	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
+	r.Trims = undoneTrims(ends, old, plan)
+	r.Groups = groupsOnlyIn(old, plan)
 	return r, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/metadata/schema"
@@ -148,4 +149,34 @@ func TestGoingBackReadsWhatTheCopierNeedsBeforeItDeletes(t *testing.T) {
 		}
 		s.expectRefusal(true, format.ErrCorrupt, "delete it and its spare")
 	})
+}
+
+func TestTrimsAndGroupsThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
+	for _, copied := range []bool{false, true} {
+		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+
+				p := s.history.partitions()[0]
+				s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: 5})
+				s.commitOffset()
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+				s.stop()
+
+				expected := []string{"topic " + p.topic.name + ", partition 0, before offset 5", readers}
+				if copied {
+					s.must(s.round(restore.CopyOptions{}))
+					expected = nil
+				}
+
+				s.promote(s.to)
+				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+				s.must(err)
+				if !slices.Equal(slices.Concat(remainder.Trims, remainder.Groups), expected) || !remainder.Empty() {
+					s.failf("expected only %q, found %+v", expected, remainder)
+				}
+			})
+		})
+	}
 }

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/cmd/cli"
+	"thermocline/ingest/restore"
+)
+
+// again fences the old site of a promotion that has ended, and says what only that site has.
+func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) error {
+	ctx := cmd.Context()
+	promotion.Say("%s has been promoted already.", promotion.Copy)
+	if !p.dryRun {
+		if err := promotion.Fence(ctx); err != nil {
+			return err
+		}
+	}
+	if promotion.Old == nil {
+		return nil
+	}
+
+	ends, err := restore.ReadEnds(ctx, promotion.Copy, promotion.Old)
+	if err != nil {
+		return err
+	}
+	left, complete, err := ends.LeftBehind(ctx, promotion.Old)
+	if err != nil {
+		return fmt.Errorf("--old-store: %w", err)
+	}
+
+	remainder, err := p.bringOver(ctx, promotion)
+	if err != nil {
+		return err
+	}
+
+	report := leftBehind{Fenced: promotion.OldFenced, Complete: complete, Partitions: left, Remainder: *remainder}
+	if err := p.output.Print(cmd, report, report.table); err != nil {
+		return err
+	}
+
+	switch {
+	case p.dryRun:
+	case !promotion.OldFenced:
+		return errors.New("the old store has not taken the fence: give --old-store keys that may write, or see that the old brokers have store.copy.url")
+	default:
+		promotion.Say("The old site is fenced.")
+	}
+	return nil
+}
+
+// bringOver copies the objects that the promoted site has lost from the old one, and returns what it still lacks.
+func (p *promoting) bringOver(ctx context.Context, promotion *restore.Promotion) (*restore.Remainder, error) {
+	remainder, err := restore.FindRemainder(ctx, promotion.Copy, promotion.Old)
+	if err != nil || p.dryRun {
+		return remainder, err
+	}
+
+	copied, err := remainder.BringOver(ctx, promotion.Copy, promotion.Old)
+	if err != nil || copied == 0 {
+		return remainder, err
+	}
+
+	promotion.Say("The promoted site lacked %s that the old one has. They were copied, and their records can be read again.", counted(int64(copied), "object"))
+	return restore.FindRemainder(ctx, promotion.Copy, promotion.Old)
+}
+
+// leftBehind is what only a replaced site has.
+type leftBehind struct {
+	Fenced bool `json:"fenced"`
+	// Complete tells that its brokers have closed and uploaded everything.
+	Complete   bool                 `json:"complete"`
+	Partitions []restore.LeftBehind `json:"left_behind"`
+	restore.Remainder
+}
+
+func (l leftBehind) table(out io.Writer) error {
+	if !l.Complete {
+		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
+	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows) == 0 {
+		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
+	}
+
+	for _, gap := range l.Gaps {
+		_, _ = fmt.Fprintf(out, "GAP at the promoted site, which the old one may fill: %v\n", gap)
+	}
+	for _, key := range l.Objects {
+		_, _ = fmt.Fprintf(out, "OBJECT intact only at the old site: %s\n", key)
+	}
+	for _, damage := range l.Damage {
+		_, _ = fmt.Fprintf(out, "DAMAGE at the promoted site: %s\n", damage)
+	}
+	if len(l.Gaps)+len(l.Objects) > 0 {
+		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost objects over. `thermocline replay --store OLD_URL` exports what it cannot.")
+	}
+	for _, change := range l.Schemas {
+		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)
+	}
+	for _, change := range l.Changes {
+		_, _ = fmt.Fprintf(out, "CHANGE only at the old site: %s\n", change)
+	}
+	for _, rows := range l.Rows {
+		_, _ = fmt.Fprintf(out, "ROWS only at the old site: %s\n", rows)
+	}
+	if len(l.Rows) > 0 {
+		_, _ = fmt.Fprintln(out, "Export each table with: thermocline table export TOPIC --store OLD_URL --output DIRECTORY")
+	}
+	l.printUndone(out)
+	if len(l.Partitions) == 0 {
+		return nil
+	}
+
+	w := cli.Table(out, "TOPIC", "PARTITION", "OFFSETS ONLY AT THE OLD SITE", "TRANSACTIONS ABORTED HERE", "NOT UPLOADED THERE")
+	for _, p := range l.Partitions {
+		offsets := "none"
+		if p.To > p.From {
+			offsets = fmt.Sprintf("%d to %d", p.From, p.To-1)
+		}
+		_, _ = fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%d\n", p.Topic, p.Partition, offsets, p.Transactions, p.NotUploaded)
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+
+	_, err := fmt.Fprintln(out, "Export each topic with: thermocline replay TOPIC --store OLD_URL --missing-from NEW_URL --format json")
+	return err
+}
+
+// printUndone prints what does not keep the old store from becoming a copy.
+func (l leftBehind) printUndone(out io.Writer) {
+	for _, trim := range l.Trims {
+		_, _ = fmt.Fprintf(out, "TRIM only at the old site: %s\n", trim)
+	}
+	if len(l.Trims) > 0 {
+		_, _ = fmt.Fprintln(out, "These records are back. Unless it was retention, delete them again with: thermocline topic trim TOPIC --partition P --before offset:N")
+	}
+
+	for _, name := range l.Groups {
+		_, _ = fmt.Fprintf(out, "GROUP with offsets only at the old site: %q\n", name)
+	}
+	if len(l.Groups) > 0 {
+		_, _ = fmt.Fprintln(out, "Such a group begins where its auto.offset.reset says. Place it with: thermocline group reset-offsets")
+	}
+}

@@ -1,0 +1,67 @@
+package restore
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"thermocline/ingest/group"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+)
+
+// This file finds what a failover has undone, and a person may want to do again. Going back does not wait for it:
+// a trim looks like retention, and a new group like one that the promoted site has deleted.
+
+// undoneTrims describes the records that the replaced site has deleted, and the promoted one still has.
+func undoneTrims(ends *Ends, old, promoted *Plan) (trims []string) {
+	present := maps.Collect(servedPartitions(promoted))
+
+	for key, was := range servedPartitions(old) {
+		now, exists := present[key]
+		before := min(was.LogStart, ends.of(key).Offset)
+		if exists && now.LogStart < before && !metadata.ReservedTopic(now.Topic) {
+			trims = append(trims, fmt.Sprintf("topic %s, partition %d, before offset %d", now.Topic, key.Partition, before))
+		}
+	}
+
+	slices.Sort(trims)
+	return trims
+}
+
+func servedPartitions(p *Plan) iter.Seq2[partition.Key, partition.View] {
+	return func(yield func(partition.Key, partition.View) bool) {
+		for _, s := range p.Shards {
+			for _, key := range s.State.Keys() {
+				if v, served := s.State.View(key); served && !yield(key, v) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// groupsOnlyIn names the groups that have committed offsets at the replaced site, and none at the promoted one.
+func groupsOnlyIn(old, promoted *Plan) []string {
+	present := groupsWithOffsets(promoted)
+	names := slices.Sorted(maps.Keys(groupsWithOffsets(old)))
+	return slices.DeleteFunc(names, func(name string) bool { return present[name] })
+}
+
+func groupsWithOffsets(p *Plan) map[string]bool {
+	names := map[string]bool{}
+	note := func(_ uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+		for key := range records {
+			if name, isOffset := group.OfOffsetKey(key); isOffset {
+				names[name] = true
+			}
+		}
+		return nil
+	}
+
+	for _, s := range p.Shards {
+		s.State.EachSlot(note)
+	}
+	return names
+}
