@@ -134,7 +134,13 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 		}
 		return object.NewError("put", key, kind(err, object.ErrNoBucket), err)
 	}
-	if err := s.publish(f.Name(), name, o.IfAbsent); err != nil {
+
+	err = s.publish(f.Name(), name, o.IfAbsent)
+	if errors.Is(err, fs.ErrNotExist) { // Somebody has removed a folder, or mounted another disk.
+		s.forgetFolders()
+		err = s.publish(f.Name(), name, o.IfAbsent)
+	}
+	if err != nil {
 		return object.NewError("put", key, kind(err, object.ErrNoBucket), err)
 	}
 	return nil
@@ -219,6 +225,12 @@ func (s *Store) makeFolder(folder string) error {
 	}
 	s.durable[folder] = true
 	return nil
+}
+
+func (s *Store) forgetFolders() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.durable = map[string]bool{s.dir: true}
 }
 
 func (s *Store) syncFolder(folder string) error {
