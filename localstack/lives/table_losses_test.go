@@ -3,6 +3,7 @@ package lives
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -87,4 +88,39 @@ func TestATableWhoseFolderIsLostDoesNotBeginAgain(t *testing.T) {
 		s.expectLostRows(s.bucket.Store, "says that the table exists")
 		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, "says that the table exists")
 	})
+}
+
+func TestACopierNoticesAVersionWhoseNumberIsUsedAgain(t *testing.T) {
+	for _, later := range []int{1, 2} {
+		t.Run(fmt.Sprint(later, " later versions"), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				p := s.createTable()
+				s.addRows(p)
+				s.addRows(p)
+
+				running := s.copier(restore.CopyOptions{})
+				_, err := running.Round(s.ctx)
+				s.must(err)
+
+				key := newestMetadata(s.bucket)
+				prefix, _, _ := strings.Cut(key, "metadata/")
+				s.bucket.take(key)
+				s.bucket.take(prefix + format.TableHint)
+				for range later {
+					s.addRows(p)
+				}
+
+				if _, err = running.Round(s.ctx); later == 1 {
+					s.expect(err, restore.ErrCopyLoss, "has given its number to another")
+					err = s.round(restore.CopyOptions{AcceptLoss: true})
+				}
+				s.must(err)
+
+				ends, err := s.readTables(s.plan(s.to.Store), s.to.Store)
+				if s.must(err); ends[0] != p.end {
+					s.failf("expected the copy's table to reach offset %d, found %d", p.end, ends[0])
+				}
+			})
+		})
+	}
 }

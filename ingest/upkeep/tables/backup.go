@@ -22,6 +22,10 @@ type Backup struct {
 	bucket Bucket
 	prefix string
 	v      *Version
+	// listed is its metadata file as the store has listed it.
+	listed object.Info
+	// committed has the time of each snapshot in that file, by its id.
+	committed map[int64]int64
 }
 
 // Outliving returns the prefixes of the tables that outlive their topics' records.
@@ -36,11 +40,16 @@ func (b Bucket) Outliving(topics []*metadata.Topic) (prefixes []string) {
 
 // Backup returns a table as it is now. It returns nil if that has no snapshot, or no higher version than after.
 func (b Bucket) Backup(ctx context.Context, prefix string, after int64) (*Backup, error) {
-	return BackupFrom(ctx, b, prefix, 0, after)
+	return newestBackup(ctx, b, prefix, 0, func(number int64, _ object.Info) bool { return number <= after })
 }
 
-// BackupFrom is Backup for a table that has had the version least. One that has lost its metadata begins again at 1.
-func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64) (*Backup, error) {
+// BackupFrom is Backup for a table that has had the version least, after an earlier backup or nil. A table that has
+// lost a version gives its number to another, so it is the file that must differ from the earlier one's.
+func BackupFrom(ctx context.Context, b Bucket, prefix string, least int64, earlier *Backup) (*Backup, error) {
+	return newestBackup(ctx, b, prefix, least, func(_ int64, file object.Info) bool { return earlier != nil && file == earlier.listed })
+}
+
+func newestBackup(ctx context.Context, b Bucket, prefix string, least int64, isKnown func(number int64, file object.Info) bool) (*Backup, error) {
 	number, file, err := b.newest(ctx, prefix)
 	if err == nil && number < least {
 		return nil, damaged(prefix+metadataName(least), object.ErrNotFound)
@@ -48,7 +57,7 @@ func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64
 	if err == nil && number == 0 {
 		return nil, checkIsNew(ctx, b, prefix)
 	}
-	if err != nil || number <= after {
+	if err != nil || isKnown(number, file) {
 		return nil, err
 	}
 
@@ -56,8 +65,14 @@ func BackupFrom(ctx context.Context, b Bucket, prefix string, least, after int64
 	if err != nil || v.Current() == nil {
 		return nil, err
 	}
+
+	committed := map[int64]int64{}
+	for _, s := range v.Snapshots {
+		committed[s.ID] = s.AtMilli
+	}
+
 	v.Snapshots, v.File = []iceberg.Snapshot{*v.Current()}, nil
-	return &Backup{bucket: b, prefix: prefix, v: v}, nil
+	return &Backup{bucket: b, prefix: prefix, v: v, listed: file, committed: committed}, nil
 }
 
 // Recorded is Backup for a table that is known to have had a version. An older one counts as damage.
@@ -103,12 +118,41 @@ func (b *Backup) CheckList(body []byte) error {
 
 // Each calls fn with the manifests and their files, but for those that an earlier backup has. That may be nil.
 func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Object) error) error {
-	// After a restore a table has another UUID, and may have objects again that it had given up.
 	var copied int64
-	if earlier != nil && earlier.v.UUID == b.v.UUID {
+	if earlier != nil && b.continues(earlier) {
 		copied = earlier.v.Current().ID
 	}
 	return b.bucket.eachObjectAfter(ctx, b.prefix, b.v.Current(), copied, fn)
+}
+
+// continues tells that the objects up to an earlier backup's snapshot are that one's. After a restore a table has another
+// UUID, and may have objects again that it had given up. After a loss it commits ids a second time.
+func (b *Backup) continues(earlier *Backup) bool {
+	last := earlier.v.Current()
+	for id, at := range b.committed {
+		if id <= last.ID && at > last.AtMilli {
+			return false
+		}
+	}
+	return earlier.v.UUID == b.v.UUID
+}
+
+// DiffersIn tells that a store has another snapshot under the version's number. A damaged file has none.
+func (b *Backup) DiffersIn(ctx context.Context, store object.Store) (bool, error) {
+	file, err := store.Head(ctx, b.MetadataKey())
+
+	var there *Version
+	if err == nil {
+		there, err = Bucket{Store: store, Cluster: b.bucket.Cluster}.loadVersion(ctx, b.prefix, b.v.Version, file.Size)
+	}
+
+	switch {
+	case Damaged(err), isTorn(err):
+		return false, nil
+	case err != nil:
+		return false, err
+	}
+	return there.Current() == nil || there.Current().List() != b.v.Current().List(), nil
 }
 
 // Kept tells whether the table still has the snapshot, and so must have its objects.

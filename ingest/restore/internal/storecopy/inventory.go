@@ -343,7 +343,7 @@ func (v *inventory) othersVersion(ctx context.Context, prefix string) error {
 		return err
 	}
 
-	_, err = tables.BackupFrom(ctx, tables.Bucket{Store: v.store, Cluster: v.cluster}, prefix, last.Version(), 0)
+	_, err = tables.BackupFrom(ctx, tables.Bucket{Store: v.store, Cluster: v.cluster}, prefix, last.Version(), nil)
 	if tables.Damaged(err) {
 		check := checkBytes(func(body []byte) error {
 			_, err := iceberg.ParseTable(body)

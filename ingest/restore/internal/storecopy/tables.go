@@ -35,12 +35,7 @@ func readTables(ctx context.Context, r *round) error {
 
 	source := tables.Bucket{Store: r.o.From, Cluster: r.cluster}
 	for _, prefix := range r.newest().tables {
-		var copied int64
-		if earlier := r.copiedTables[prefix]; earlier != nil {
-			copied = earlier.Version()
-		}
-
-		backup, err := tables.BackupFrom(ctx, source, prefix, recordedVersion(r, prefix), copied)
+		backup, err := tables.BackupFrom(ctx, source, prefix, recordedVersion(r, prefix), r.copiedTables[prefix])
 		if err := r.accept(r.tableError(prefix, err)); err != nil {
 			return err
 		}
@@ -122,12 +117,37 @@ func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, gu
 		return err
 	}
 	return backup.Commit(func(key string, body []byte, createOnly bool) error {
-		err := put(ctx, r.o.To, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: createOnly})
-		if err != nil && !errors.Is(err, object.ErrExists) { // An earlier run has written it.
+		o := object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: createOnly}
+		err := put(ctx, r.o.To, key, bytes.NewReader(body), o)
+		if errors.Is(err, object.ErrExists) {
+			if replace, err := replacesVersion(ctx, r, backup); !replace {
+				return err
+			}
+
+			o.IfAbsent = false
+			err = put(ctx, r.o.To, key, bytes.NewReader(body), o)
+		}
+
+		if err != nil {
 			return fmt.Errorf("the destination %s: %w", r.o.To, err)
 		}
 		return nil
 	})
+}
+
+// replacesVersion decides about a metadata file that the copy has already. Mostly an earlier run has written the same.
+func replacesVersion(ctx context.Context, c *Copier, backup *tables.Backup) (bool, error) {
+	differs, err := backup.DiffersIn(ctx, c.o.To)
+	if err != nil {
+		return false, fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if !differs {
+		return false, nil
+	}
+
+	reused := errors.New("the table has gone on without it, and has given its number to another. `thermocline table export` saves the copy's rows")
+	err = c.accept(&lossError{backup.MetadataKey(), reused})
+	return err == nil, err
 }
 
 func listItem(backup *tables.Backup) item {
