@@ -3,7 +3,10 @@ package metadata
 import (
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"strings"
+
+	"thermocline/metadata/settings"
 )
 
 // CutDigests returns a checksum of each thing in a checkpoint's rows that an administrator has set: topics, users, ACLs,
@@ -16,8 +19,11 @@ func CutDigests(rows []Row) (map[string]uint32, error) {
 
 	digests := map[string]uint32{}
 	for _, t := range topics {
+		config := maps.Clone(t.Config)
+		delete(config, settings.TableDeleted) // The brokers write it, and differently at each site.
+
 		if !ReservedTopic(t.Name) {
-			digests["topic "+t.Name] = crc32.ChecksumIEEE(fmt.Append(nil, t.ID, len(t.Shards), t.Config))
+			digests["topic "+t.Name] = crc32.ChecksumIEEE(fmt.Append(nil, t.ID, len(t.Shards), config))
 		}
 	}
 

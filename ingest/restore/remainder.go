@@ -102,7 +102,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 
 	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
-	r.Trims = undoneTrims(ends, old, plan)
+	r.Trims = slices.Concat(undoneTrims(ends, old, plan), undoneTableTrims(ends, oldTables, promotedTables))
 	r.Groups = groupsOnlyIn(old, plan)
 	return r, nil
 }

@@ -30,6 +30,24 @@ func undoneTrims(ends *Ends, old, promoted *Plan) (trims []string) {
 	return trims
 }
 
+// undoneTableTrims does the same for the rows of tables that outlive their topics.
+func undoneTableTrims(ends *Ends, old, promoted []keptTable) (trims []string) {
+	present := tablesByTopic(promoted)
+
+	for _, t := range old {
+		now := present[t.topic.ID]
+		for n, before := range t.trimmed {
+			before = min(before, ends.of(partition.Key{Topic: t.topic.ID, Partition: n}).Offset)
+			if n >= 0 && now.rowsWithin(int(n), now.trimmed[n], before) != nil {
+				trims = append(trims, fmt.Sprintf("topic %s, partition %d, before offset %d, with --with-table", t.topic.Name, n, before))
+			}
+		}
+	}
+
+	slices.Sort(trims)
+	return trims
+}
+
 func servedPartitions(p *Plan) iter.Seq2[partition.Key, partition.View] {
 	return func(yield func(partition.Key, partition.View) bool) {
 		for _, s := range p.Shards {

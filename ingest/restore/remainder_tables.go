@@ -21,6 +21,8 @@ type keptTable struct {
 	version   *tables.Version
 	damage    error
 	logStarts []int64
+	// trimmed has, by partition, the offset below which somebody has deleted the rows.
+	trimmed map[int32]int64
 }
 
 // keptTables returns those of a plan, in the order of its topics.
@@ -35,7 +37,7 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) (list []kep
 			continue
 		}
 
-		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards))}
+		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), trimmed: tables.Trimmed(topic)}
 		for n, id := range topic.Shards {
 			if state := states[id]; state != nil {
 				v, _ := state.View(partition.Key{Topic: topic.ID, Partition: int32(n)})
@@ -131,7 +133,7 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 			}
 			first := max(got.First, min(lost, got.Offset))
 
-			rows = append(rows, t.rowsWithin(n, 0, first)...)
+			rows = append(rows, t.rowsWithin(n, now.trimmed[int32(n)], first)...)
 			rows = append(rows, t.rowsWithin(n, got.Offset, t.logStarts[n])...)
 		}
 	}

@@ -17,6 +17,10 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		return keptTable{topic: topic, version: v, logStarts: []int64{logStart}}
 	}
 	whole := table(0, 500, 400, 0)
+	trimmed := func(t keptTable, before int64) keptTable {
+		t.trimmed = map[int32]int64{0: before}
+		return t
+	}
 
 	for name, c := range map[string]struct {
 		got           End
@@ -32,6 +36,8 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"its newest version is lost":   {End{Offset: 500}, whole, table(0, 200, 400, 0), "0 to 399"},
 		"retention or a trim":          {End{Offset: 500, Outlives: true}, whole, table(300, 600, 550, 0), ""},
 		"it outlives only since later": {End{Offset: 500}, whole, table(300, 600, 550, 0), "0 to 299"},
+		"a trim has overtaken it":      {End{Offset: 500}, whole, trimmed(table(600, 600, 600, 600), 600), ""},
+		"a trim explains only a part":  {End{Offset: 500}, whole, trimmed(table(450, 600, 550, 450), 100), "100 to 449"},
 		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string
@@ -52,5 +58,23 @@ func TestAnOldTableThatCannotBeReadIsNamed(t *testing.T) {
 	got := rowsLeftBehind(&Ends{}, []keptTable{old}, nil)
 	if want := []string{"any of table t, which cannot be read there: it is torn"}; !slices.Equal(got, want) {
 		t.Errorf("expected %q, found %q", want, got)
+	}
+}
+
+func TestATrimOfTheOldTableIsNamedUntilItIsRepeated(t *testing.T) {
+	topic := &metadata.Topic{Name: "t"}
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500}}}}
+	trimmed := func(before int64) []keptTable {
+		v := &tables.Version{}
+		v.Start, v.Next = []int64{0}, []int64{500}
+		return []keptTable{{topic: topic, version: v, trimmed: map[int32]int64{0: before}}}
+	}
+
+	want := []string{"topic t, partition 0, before offset 500, with --with-table"}
+	if got := undoneTableTrims(ends, trimmed(900), trimmed(100)); !slices.Equal(got, want) {
+		t.Errorf("expected %q, found %q", want, got)
+	}
+	if got := undoneTableTrims(ends, trimmed(900), trimmed(500)); got != nil {
+		t.Errorf("expected nothing, found %q", got)
 	}
 }

@@ -122,5 +122,5 @@ func tellTables(ctx context.Context, p *Plan, o *Options, ends map[*metadata.Top
 			return fmt.Errorf("the table of %s: %w", t.Name, err)
 		}
 	}
-	return nil
+	return tables.NoteSwitchedOff(ctx, bucket, p.Topics, p.next)
 }

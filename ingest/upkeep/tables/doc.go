@@ -38,7 +38,8 @@
 //
 //	metadata/restored-<checkpoint>.json   {"from":0,"to":1798446016000,"ends":[812,790],"deletions":{…}}
 //
-// The rows beyond those are removed, and the topic's are read from there. Retention waits for such a table, so
+// With "off":true the restored topic has no table, and none of the rows count.
+// Otherwise the rows beyond those offsets are removed, and the topic's are read from there. Retention waits for such a table, so
 // that the two always meet. A second store has one snapshot for each of its checkpoints (backup.go).
 //
 // Such a table must not begin again if its folder is lost, so one object outside says that it exists (existence.go):

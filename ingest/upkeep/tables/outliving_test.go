@@ -250,3 +250,17 @@ func TestATaskTellsOfATombstoneThatItHasMissed(t *testing.T) {
 	p.commitRecord("bob", "second")
 	p.expectErased("private")
 }
+
+// A copy keeps a table that its source has switched off.
+func TestRowsDoNotReturnIntoATableThatWasOffAtTheRestore(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "erased")
+	p.log.start[0] = 1
+
+	off := &metadata.Topic{Name: p.topic.Name, ID: p.topic.ID}
+	p.restore = 7
+	must(t, NoteSwitchedOff(t.Context(), p.Bucket, []*metadata.Topic{off}, p.restore))
+
+	p.commitRecord("bob", "new")
+	p.expectErased("erased")
+}

@@ -94,6 +94,14 @@ func (w *writer) deletedBefore(t *metadata.Topic, e *erasure) map[int32]int64 {
 	return d.Before
 }
 
+// Trimmed returns the offsets below which DeleteRecords has asked for a table's rows to go, by partition.
+func Trimmed(t *metadata.Topic) map[int32]int64 {
+	if new(erasure).policy(t) == keep {
+		return nil
+	}
+	return settings.DeletionsOf(t.Config).Before
+}
+
 // Reached returns how far the table of a topic has come in each partition, for retention to wait. It returns nil
 // if the table does not outlive the topic's records. A table that cannot be read has reached nothing.
 // since is when the wait began, in Unix milliseconds.

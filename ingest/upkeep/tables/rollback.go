@@ -26,6 +26,8 @@ type Restored struct {
 	Ends []int64 `json:"ends"`
 	// Deletions are those of the checkpoint. The first DeleteRecords after the restore replaces them in the topic's config.
 	Deletions settings.Deletions `json:"deletions"`
+	// Off tells that the checkpoint has the table switched off. A copy still has its rows from before that.
+	Off bool `json:"off,omitempty"`
 }
 
 const restoredPrefix = "metadata/restored-"
@@ -41,6 +43,23 @@ func (b Bucket) NoteRestore(ctx context.Context, t *metadata.Topic, checkpoint u
 		return err
 	}
 	return b.Store.Put(ctx, b.Prefix(t)+restoredName(checkpoint), bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
+}
+
+// NoteSwitchedOff is NoteRestore for the tables in the store whose topics have none. Such a table begins anew if it is switched on.
+func NoteSwitchedOff(ctx context.Context, b Bucket, topics []*metadata.Topic, checkpoint uint64) error {
+	off := map[metadata.TopicID]*metadata.Topic{}
+	for _, t := range topics {
+		if !Enabled(t) {
+			off[t.ID] = t
+		}
+	}
+
+	return b.eachTable(ctx, func(_ string, id metadata.TopicID, _ object.Info) error {
+		if off[id] == nil {
+			return nil
+		}
+		return b.NoteRestore(ctx, off[id], checkpoint, Restored{Off: true})
+	})
 }
 
 // past is a snapshot from before a restore.
@@ -72,7 +91,7 @@ type rollback struct {
 func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Version) (*change, error) {
 	config := settings.TableOf(t.Config)
 	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config)}
-	if err := r.look(ctx, t); err != nil {
+	if err := r.look(ctx, t); err != nil || r.restored != nil && r.restored.Off {
 		return nil, err
 	}
 	r.deletedSince = w.deletedBefore(t, &newest.erasure)

@@ -183,6 +183,8 @@ func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 	now := time.Now()
 	for id, one := range t.tables {
 		topic := t.o.View.TopicByID(id)
+		switchedOff := topic != nil && !Enabled(topic) && Enabled(one.topic)
+
 		switch {
 		case one.busy:
 		case Enabled(topic) && !t.o.Leads(topic.ShardOf(0)):
@@ -193,7 +195,7 @@ func (t *Tables) due(enabled []*metadata.Topic) (due []*table) {
 			one.progress.reclaim = true
 			one.busy = true
 			due = append(due, one)
-		case !now.Before(one.due):
+		case !now.Before(one.due), switchedOff:
 			one.busy = true
 			due = append(due, one)
 		}
