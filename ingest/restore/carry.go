@@ -109,6 +109,9 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if err := tellTables(ctx, p, &o, ends); err != nil {
 		return err
 	}
+	if err := reserveLostSchemas(ctx, p, o.Store); err != nil {
+		return err
+	}
 	if err := p.mark(ctx, &o); err != nil {
 		return err
 	}

@@ -180,3 +180,25 @@ func TestTrimsAndGroupsThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 		})
 	}
 }
+
+func TestTheLastSchemaThatACopyHasLostKeepsItsNumber(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+
+		s.to.take(schemalog.EntryKey(clusterID, 1))
+		_, _, _, err := s.open(s.to.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+		s.registerAtThePromotedSite()
+
+		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+		_, err = remainder.BringOver(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+
+		if found := s.subjectsIn(s.to); !slices.Equal(found, []string{"promoted", "s0"}) {
+			s.failf("expected the subjects of both sites, found %q", found)
+		}
+	})
+}
