@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
 	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
 )
 
 // again fences the old site of a promotion that has ended, and says what only that site has.
@@ -49,7 +51,7 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	case !promotion.OldFenced:
 		return errors.New("the old store has not taken the fence: give --old-store keys that may write, or see that the old brokers have store.copy.url")
 	default:
-		promotion.Say("The old site is fenced.")
+		promotion.Say("The old site is fenced. Its brokers read that in their store, so start them only while that responds.")
 	}
 	return nil
 }
@@ -67,6 +69,11 @@ func (p *promoting) bringOver(ctx context.Context, promotion *restore.Promotion)
 	}
 
 	promotion.Say("The promoted site lacked %s that the old one has. They were copied, and their records can be read again.", counted(int64(copied), "object"))
+
+	isSchema := func(key string) bool { return format.LayoutOf(key).Folder == format.FolderSchemaEntries }
+	if slices.ContainsFunc(remainder.Objects, isSchema) {
+		promotion.Say("Restart its brokers one after the other, so that they serve the schemas among those.")
+	}
 	return restore.FindRemainder(ctx, promotion.Copy, promotion.Old)
 }
 
@@ -96,7 +103,8 @@ func (l leftBehind) table(out io.Writer) error {
 		_, _ = fmt.Fprintf(out, "DAMAGE at the promoted site: %s\n", damage)
 	}
 	if len(l.Gaps)+len(l.Objects) > 0 {
-		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost objects over. `thermocline replay --store OLD_URL` exports what it cannot.")
+		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost objects over, but for a table's metadata file: put that back under the same key.")
+		_, _ = fmt.Fprintln(out, "`thermocline replay --store OLD_URL` exports the records of a gap that stays.")
 	}
 	for _, change := range l.Schemas {
 		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)

@@ -78,12 +78,8 @@ func (e *Ends) of(k partition.Key) End {
 	return list[k.Partition]
 }
 
-func endsKey(cluster, owner string) string {
-	return storecopy.HandoverKey(cluster, owner) + storecopy.EndsSuffix
-}
-
 func (e *Ends) write(ctx context.Context, store object.Store, cluster string) error {
-	return storecopy.WriteJSON(ctx, store, endsKey(cluster, e.owner), e)
+	return storecopy.WriteJSON(ctx, store, storecopy.EndsKey(cluster, e.owner), e)
 }
 
 // endsOf must come before the plan's offsets are skipped.
@@ -130,6 +126,9 @@ func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) err
 	if e.Schemas, err = storecopy.LastSchemaEntry(ctx, store, plan.Cluster); err != nil {
 		return err
 	}
+	if plan.Copy != nil {
+		e.Schemas = max(e.Schemas, plan.Copy.Schemas)
+	}
 
 	// The plan also has the topics that only segments tell of.
 	rows := metadata.RestoredRows(cutRows(plan.Cut), metadata.ClusterInfo{}, plan.found, plan.deleted)
@@ -170,11 +169,11 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", replaced, err)
 	}
-	for restores, owner := range all {
-		ends, err := loadEnds(ctx, promoted, endsKey(cluster, owner))
+	for _, life := range all {
+		ends, err := loadEnds(ctx, promoted, storecopy.EndsKey(cluster, life.owner))
 		if err == nil {
-			ends.owner = owner
-			return last, ends, ends.allowForRestores(ctx, replaced, last, restores)
+			ends.owner = life.owner
+			return last, ends, ends.allowForRestores(ctx, replaced, last, life.restores)
 		}
 		if !errors.Is(err, object.ErrNotFound) {
 			return nil, nil, fmt.Errorf("%s: %w", promoted, err)

@@ -3,9 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
-	"strings"
 
-	"thermocline/ingest/archive"
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/tiering/object"
 )
@@ -17,7 +15,7 @@ func lowerEnds(ctx context.Context, o *Options, plan *Plan) (lowered []*Ends, _ 
 		return nil, nil
 	}
 
-	owners, err := replacedOwners(ctx, o.Store, plan.Cluster)
+	owners, err := storecopy.ReplacedOwners(ctx, o.Store, plan.Cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -42,22 +40,10 @@ func lowerEnds(ctx context.Context, o *Options, plan *Plan) (lowered []*Ends, _ 
 	return lowered, nil
 }
 
-// replacedOwners lists the lives of which a store has the ends.
-func replacedOwners(ctx context.Context, store object.Store, cluster string) (owners []string, _ error) {
-	prefix := storecopy.HandoversPrefix(cluster)
-
-	err := archive.ListAll(ctx, store, prefix, "", func(i object.Info) {
-		if owner, isEnds := strings.CutSuffix(strings.TrimPrefix(i.Key, prefix), storecopy.EndsSuffix); isEnds {
-			owners = append(owners, owner)
-		}
-	})
-	return owners, err
-}
-
 // replacedLater tells whether a life was replaced after a plan's checkpoint. Where its ends do not say,
 // that holds for every checkpoint which a copier has brought.
 func replacedLater(ctx context.Context, store object.Store, plan *Plan, owner string) (bool, error) {
-	ends, err := loadEnds(ctx, store, endsKey(plan.Cluster, owner))
+	ends, err := loadEnds(ctx, store, storecopy.EndsKey(plan.Cluster, owner))
 	switch {
 	case err != nil && !damaged(err):
 		return false, err

@@ -25,7 +25,8 @@ import (
 // former owner, because it was founded in a copy.
 //
 // Two copies of A can both be promoted. Neither site can tell which is to stay, so a person decides: the
-// promotion that is given the other's store as the old one fences that site.
+// promotion that is given the other's store as the old one fences that site. That also holds after further
+// promotions and moves on either side, since each store has the Ends of all lives that its history has replaced.
 
 // owners returns the owner of a checkpoint's cluster, and then the former ones.
 func owners(c *format.Cut) ([]string, error) {
@@ -110,7 +111,7 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 func promotedFrom(ctx context.Context, store object.Store, cluster, owner string) (string, error) {
 	state, err := storecopy.ReadState(ctx, store, cluster)
 	if errors.Is(err, object.ErrNotFound) {
-		return "", nil
+		return lastReplaced(ctx, store, cluster)
 	}
 	if err != nil {
 		return "", err
@@ -123,27 +124,78 @@ func promotedFrom(ctx context.Context, store object.Store, cluster, owner string
 	return cmp.Or(point.Owner, storecopy.FirstOwner), err
 }
 
-// replacedLives returns the owners in whose place a promotion may have replaced a store's cluster, the latest first.
-// The life whose copy the store was counts only once the cluster has been fenced: a copier must not do that by itself.
-func replacedLives(ctx context.Context, store object.Store, cluster string) ([]string, error) {
-	all, err := newestOwners(ctx, store, cluster)
-	if err != nil || len(all) == 0 {
+// lastReplaced is promotedFrom for a store that has moved. That has its handovers, but not its state as a copy.
+func lastReplaced(ctx context.Context, store object.Store, cluster string) (owner string, _ error) {
+	replaced, err := storecopy.ReplacedOwners(ctx, store, cluster)
+	if err != nil {
+		return "", err
+	}
+
+	last := &storecopy.Handover{}
+	for _, one := range replaced {
+		h, err := storecopy.ReadHandover(ctx, store, cluster, one)
+		if err != nil {
+			return "", err
+		}
+		if h.Final() && h.At.After(last.At) {
+			last, owner = h, one
+		}
+	}
+
+	if last.Stage != storecopy.Replaced { // The store has become a copy since.
+		return "", nil
+	}
+	return owner, nil
+}
+
+// ancestor is a life that a cluster descends from, by at least so many restores and promotions.
+type ancestor struct {
+	owner    string
+	restores int
+}
+
+// ancestors returns a store's newestOwners, and then the lives that promotions have replaced on the way to those.
+func ancestors(ctx context.Context, store object.Store, cluster string, newest []string) ([]ancestor, error) {
+	all := byRestores(newest)
+
+	copied, err := promotedFrom(ctx, store, cluster, newest[0])
+	if err != nil {
+		return nil, err
+	}
+	if copied != "" {
+		all = append(all, ancestor{copied, len(newest)})
+	}
+
+	earlier, err := storecopy.ReplacedOwners(ctx, store, cluster)
+	for _, owner := range earlier {
+		all = append(all, ancestor{owner, len(newest) + 1})
+	}
+	return all, err
+}
+
+func byRestores(newest []string) (all []ancestor) {
+	for restores, owner := range newest {
+		all = append(all, ancestor{cmp.Or(owner, storecopy.FirstOwner), restores})
+	}
+	return all
+}
+
+// replacedLives returns those in whose place a promotion may have replaced a store's cluster, the latest first.
+// The lives that it has replaced itself count only once it has been fenced: a copier must not do that by itself.
+func replacedLives(ctx context.Context, store object.Store, cluster string) ([]ancestor, error) {
+	newest, err := newestOwners(ctx, store, cluster)
+	if err != nil || len(newest) == 0 {
 		return nil, err
 	}
 
-	h, err := storecopy.ReadHandover(ctx, store, cluster, all[0])
+	h, err := storecopy.ReadHandover(ctx, store, cluster, newest[0])
 	if err != nil && !damaged(err) {
 		return nil, err
 	}
 	if !h.Final() {
-		return all, nil
+		return byRestores(newest), nil
 	}
-
-	copied, err := promotedFrom(ctx, store, cluster, all[0])
-	if copied != "" {
-		all = append(all, copied)
-	}
-	return all, err
+	return ancestors(ctx, store, cluster, newest)
 }
 
 // allowForRestores lowers the ends to where the replaced site's present life began, after so many restores since its
@@ -203,35 +255,46 @@ func endsAtRestore(ctx context.Context, store object.Store, later *format.Cut) (
 	return ends, nil
 }
 
-// tellDescendant passes a final handover on to a cluster in the old store that descends from the replaced one.
-// It was restored there since it was copied, or founded in another copy.
+// tellDescendant passes a final handover on to the cluster in the old store, if that is another life than the replaced one.
+// It fails if the handover does not hold for that life.
 func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) error {
 	if !h.Final() {
 		return nil
 	}
 
-	all, err := newestOwners(ctx, p.Old, p.cluster)
-	if err != nil || len(all) == 0 {
+	newest, err := newestOwners(ctx, p.Old, p.cluster)
+	if err != nil || len(newest) == 0 || newest[0] == p.owner {
 		return err
 	}
 
-	replaced := cmp.Or(p.owner, storecopy.FirstOwner)
-	if !slices.Contains(all[1:], replaced) {
-		if sibling, err := p.isSibling(ctx, all[0]); !sibling {
-			return err
-		}
+	if err := p.checkReplaces(ctx, newest); err != nil {
+		return err
 	}
-	return h.WriteOver(ctx, p.Old, p.cluster, all[0])
+	return h.WriteOver(ctx, p.Old, p.cluster, newest[0])
 }
 
-// isSibling tells whether a life in the old store was founded in another copy of the replaced cluster.
-func (p *Promotion) isSibling(ctx context.Context, owner string) (bool, error) {
-	copied, err := promotedFrom(ctx, p.Old, p.cluster, owner)
-	if err != nil || copied != cmp.Or(p.owner, storecopy.FirstOwner) {
-		return false, err
+// checkReplaces fails unless the cluster in the old store descends from a life that this site's history has replaced.
+func (p *Promotion) checkReplaces(ctx context.Context, newestThere []string) error {
+	theirs, err := ancestors(ctx, p.Old, p.cluster, newestThere)
+	if err != nil {
+		return err
+	}
+	descendsFromAny := func(owners []string) bool {
+		return slices.ContainsFunc(theirs, func(a ancestor) bool { return slices.Contains(owners, a.owner) })
 	}
 
-	// The old store may be the promoted one under another name, or a copy of it by another tool.
+	// The old store may be the promoted one under another name, a copy of it, or its successor.
 	own, err := newestOwners(ctx, p.Copy, p.cluster)
-	return err == nil && !slices.Contains(own, owner), err
+	if err != nil {
+		return err
+	}
+	if len(own) > 0 && own[0] != p.owner && descendsFromAny(own) {
+		return fmt.Errorf("the cluster in %s is the promoted one, or has taken its place", p.Old)
+	}
+
+	replaced, err := storecopy.ReplacedOwners(ctx, p.Copy, p.cluster)
+	if err != nil || descendsFromAny(append(replaced, cmp.Or(p.owner, storecopy.FirstOwner))) {
+		return err
+	}
+	return fmt.Errorf("the cluster in %s is not known to descend from one that was replaced, as after `restore --ignore-promotion`: stop its brokers", p.Old)
 }

@@ -55,6 +55,8 @@ type Promotion struct {
 	unrepaired bool
 	// OldFenced tells that Old says what the copy says to the old site.
 	OldFenced bool
+	// untold is why it does not, or nil.
+	untold error
 }
 
 // Open reads whose copy it is. done tells that it has been promoted or restored already.
@@ -81,12 +83,9 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
 	if errors.Is(err, object.ErrNotFound) && p.Old != nil {
 		// A promoted store that has moved has left the copy's state behind.
-		switch ends, err := ReadEnds(ctx, p.Copy, p.Old); {
-		case err == nil:
-			p.owner, p.done = ends.owner, true
-			return true, nil
-		case !errors.Is(err, ErrNotReplaced) && !errors.Is(err, object.ErrNotFound):
-			return false, err
+		if owner, err := lastReplaced(ctx, p.Copy, p.cluster); owner != "" || err != nil {
+			p.owner, p.done = owner, err == nil
+			return p.done, err
 		}
 	}
 	if errors.Is(err, object.ErrNotFound) {
@@ -295,8 +294,10 @@ func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage sto
 }
 
 var (
-	errCancelled = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
-	errDecided   = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
+	errCancelled   = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
+	errStaysClosed = errors.New("the promotion is cancelled, but the old site refuses writes unless it has store.copy.url: " +
+		"run `thermocline promote --cancel` with --old-store once that store is back")
+	errDecided = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
 )
 
 // tell writes a handover. The old store may be gone or read-only, which is no failure.
@@ -319,7 +320,9 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 		defer cancel()
 		err = p.tellDescendant(within, h)
 	}
-	if p.OldFenced = err == nil; err != nil {
+
+	p.OldFenced, p.untold = err == nil, err
+	if err != nil {
 		p.Say("the old site is not told through its own store: %v", err)
 	}
 	return nil
@@ -349,5 +352,13 @@ func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
 	}
 	key := storecopy.PromotedKey(p.cluster)
 	failed, err := p.Copy.Delete(ctx, []string{key})
-	return errors.Join(err, failed[key])
+	if err := errors.Join(err, failed[key]); err != nil {
+		return err
+	}
+
+	// Keys that may not write have not closed the site either.
+	if p.untold != nil && !errors.Is(p.untold, object.ErrDenied) {
+		return fmt.Errorf("%w: %w", errStaysClosed, p.untold)
+	}
+	return nil
 }

@@ -168,10 +168,10 @@ func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause err
 	defer cancel()
 
 	switch err := p.cancel(ctx, h); {
-	case errors.Is(err, errDecided):
+	case errors.Is(err, errDecided), errors.Is(err, errStaysClosed):
 		return errors.Join(cause, err)
 	case err != nil:
-		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel`. "+
+		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel` with --old-store. "+
 			"If the copy is lost for good, delete %s in the old store, and restart the old brokers", cause, err, storecopy.HandoverKey(p.cluster, p.owner))
 	}
 	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again; see that the copier runs", cause)

@@ -27,7 +27,7 @@ func promotedPoint(ctx context.Context, store object.Store, cluster string, stat
 	}
 
 	// The promoted site may have deleted that checkpoint since.
-	_, err = store.Head(ctx, endsKey(cluster, coming.Owner))
+	_, err = store.Head(ctx, storecopy.EndsKey(cluster, coming.Owner))
 	if errors.Is(err, object.ErrNotFound) {
 		return whole, nil
 	}

@@ -123,11 +123,23 @@ func (c *Copier) checkOwn(ctx context.Context) error {
 		if err := c.checkFence(ctx); err != nil {
 			return err
 		}
-		return c.foreign(numbers[len(numbers)-1])
+		return overtaken(ctx, c, numbers[len(numbers)-1])
 	case len(numbers) == 0 && own > 0:
 		return fmt.Errorf("the destination %s has lost checkpoint %d: the next round copies what it lacks", c.o.To, own)
 	}
 	return nil
+}
+
+// overtaken says who has written a checkpoint into the copy while this copier ran.
+func overtaken(ctx context.Context, c *Copier, number uint64) error {
+	state, err := ReadState(ctx, c.o.To, c.cluster)
+	if err != nil && !lost(err) {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if err != nil || state.last().Checkpoint < number {
+		return c.foreign(number)
+	}
+	return fmt.Errorf("another `store copy` writes to the destination %s, and has gone further: run only one at a time: %w", c.o.To, ErrRefused)
 }
 
 // guard comes before a write that could harm a cluster which has taken the copy for its store.

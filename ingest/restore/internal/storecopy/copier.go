@@ -110,6 +110,9 @@ func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
 		if errors.Is(err, errOutdated) && left > 0 {
 			continue
 		}
+		if errors.Is(err, object.ErrFull) && !c.o.Promoting {
+			err = makeRoom(ctx, c, err)
+		}
 		if err != nil {
 			c.state, c.manifests, c.schemasAfter, c.copiedTables = nil, nil, "", nil
 		}
@@ -170,7 +173,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	if err := copyTables(ctx, r); err != nil {
 		return false, err
 	}
-	if err := r.commit(ctx); err != nil {
+	if err := commitWithEnds(ctx, r, opened); err != nil {
 		return false, err
 	}
 

@@ -13,6 +13,7 @@
 //     were listed, so no record arrives before its schema. With a new checkpoint, also copy the
 //     current snapshot of each table that outlives its topic's records (tables.go).
 //  5. Announce the checkpoints in copy.json, write them, and write copy.json again (commit.go).
+//  6. For a new life of the source, copy what its promotions have recorded (ancestors.go).
 //
 // Steps 1 to 4 write in any order, since nothing counts before step 5: a restore leaves out the
 // segments and snapshots that lie beyond the Point of its checkpoint (ReadLimit). The checkpoints of

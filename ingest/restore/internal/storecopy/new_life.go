@@ -34,21 +34,27 @@ func historiesDiffer(r *round) error {
 		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
 }
 
-// EndsSuffix follows a HandoverKey in the key of what a promotion records of the life that it replaces.
-const EndsSuffix = ".ends"
-
-// foundedFrom returns how far the source had come as a copy, or nil. A move leaves the copy's state
-// behind, and takes a promotion's record along.
+// foundedFrom returns how far the source had come as a copy, or nil. A promotion by 0.3.0 and a
+// restore in a copy leave only the copy's state to tell that.
 func foundedFrom(ctx context.Context, r *round) (*Point, error) {
-	state, err := ReadState(ctx, r.o.From, r.cluster)
-	if err == nil {
-		return state.Newest(), nil
+	point, unrecorded := recordedPoint(ctx, r)
+	if point != nil || unrecorded != nil && !lost(unrecorded) {
+		return point, unrecorded
 	}
-	if !errors.Is(err, object.ErrNotFound) {
+
+	state, err := ReadState(ctx, r.o.From, r.cluster)
+	if errors.Is(err, object.ErrNotFound) {
+		return nil, unrecorded
+	}
+	if err != nil {
 		return nil, err
 	}
+	return state.Newest(), nil
+}
 
-	info, err := r.o.From.Head(ctx, HandoverKey(r.cluster, r.last.Owner)+EndsSuffix)
+// recordedPoint returns that of the promotion which has replaced the copy's life. It outlasts moves and later promotions.
+func recordedPoint(ctx context.Context, r *round) (*Point, error) {
+	info, err := r.o.From.Head(ctx, EndsKey(r.cluster, r.last.Owner))
 	if err != nil {
 		return nil, err
 	}

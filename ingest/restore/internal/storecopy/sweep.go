@@ -79,6 +79,19 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 	return nil
 }
 
+// makeRoom sweeps a full copy, in which no round would commit. It also takes what the failed round has brought for
+// its checkpoint. It returns the error to report.
+func makeRoom(ctx context.Context, c *Copier, full error) error {
+	err := c.open(ctx)
+	if err == nil && c.state.Newest() != nil {
+		err = c.sweep(ctx, true)
+	}
+	if err != nil {
+		return errors.Join(full, err)
+	}
+	return fmt.Errorf("%w. What is older than --keep is deleted there. If the next round fails too, lower --keep, or give the copy more room", full)
+}
+
 // plan has all shards swept, unless the kept checkpoints name the same snapshots as at the last sweep.
 func (s *sweeper) plan(kept []*format.Cut, point *Point) {
 	snapshots := map[format.Name]bool{}

@@ -1,0 +1,136 @@
+package lives
+
+import (
+	"errors"
+	"testing"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+)
+
+// This file has sites that have moved, or were replaced in turn, before an older one returns.
+
+// changesOfStore take a promoted site to another store, and return that.
+var changesOfStore = map[string]func(scene, *bucket) *bucket{
+	"stayed":   func(_ scene, b *bucket) *bucket { return b },
+	"moved":    scene.moved,
+	"replaced": scene.successor,
+	"replaced and moved": func(s scene, b *bucket) *bucket {
+		return s.moved(s.successor(b))
+	},
+}
+
+func (s scene) moved(b *bucket) *bucket {
+	next := s.duplicate(b)
+	for _, key := range b.Keys() {
+		if format.LayoutOf(key).Handling == format.Local {
+			next.take(key)
+		}
+	}
+	return next
+}
+
+func (s scene) successor(b *bucket) *bucket {
+	next := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+	s.must(s.round(restore.CopyOptions{From: b.Store, To: next.Store}))
+	s.promote(next)
+	return next
+}
+
+// fences runs `promote --old-store`. What that says must be what the old site's brokers find.
+func (s scene) fences(stays, old *bucket) bool {
+	newest := s.plan(old.Store).Cut
+	p := s.open(stays.Store, old.Store)
+	s.must(p.Fence(s.ctx))
+
+	if refusal := s.refusal(newest, old.Store, nil); p.OldFenced != (refusal != nil) {
+		s.failf("the command says fenced=%v, and the old site %v", p.OldFenced, refusal)
+	}
+	s.must(s.refusal(s.plan(stays.Store).Cut, stays.Store, old.Store))
+	return p.OldFenced
+}
+
+func TestTheFirstSiteIsFencedAndComparedFromAnyLaterOne(t *testing.T) {
+	for name, change := range changesOfStore {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+				p := s.history.partitions()[0]
+				copied := p.end
+
+				ahead := s.duplicate(s.to)
+				s.write(p, nil)
+				s.writable(p.key()).upload()
+				s.must(s.round(restore.CopyOptions{To: ahead.Store}))
+				s.stop()
+
+				s.promote(s.to)
+				latest := change(s, s.to)
+				if !s.fences(latest, s.bucket) {
+					s.failf("expected the first site to be fenced")
+				}
+
+				ends, err := restore.ReadEnds(s.ctx, latest.Store, s.bucket.Store)
+				s.must(err)
+				left, _, err := ends.LeftBehind(s.ctx, s.bucket.Store)
+				if s.must(err); len(left) != 1 || left[0].From != copied || left[0].To != p.end {
+					s.failf("expected the offsets from %d below %d, found %+v", copied, p.end, left)
+				}
+
+				s.expect(s.round(restore.CopyOptions{From: latest.Store, To: ahead.Store}), restore.ErrCopyRefused, "histories differ")
+			})
+		})
+	}
+}
+
+func TestPromotedCopiesFenceEachOtherWhereverTheyAre(t *testing.T) {
+	for first, changeFirst := range changesOfStore {
+		for second, changeSecond := range changesOfStore {
+			t.Run(first+"/"+second, func(t *testing.T) {
+				inScene(t, func(s scene) {
+					s.stop()
+					s.must(s.round(restore.CopyOptions{}))
+					other := s.duplicate(s.to)
+					s.promote(other)
+					s.promote(s.to)
+
+					stays, loses := changeFirst(s, s.to), changeSecond(s, other)
+					if !s.fences(stays, loses) {
+						s.failf("expected the other site to be fenced")
+					}
+
+					_, err := restore.ReadEnds(s.ctx, stays.Store, loses.Store)
+					s.must(err)
+				})
+			})
+		}
+	}
+}
+
+func TestASiteFencesNeitherItsSuccessorsNorAChosenRestore(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		s.restoreIn(s.bucket.Store, restore.Options{IgnorePromotion: true})
+
+		if s.fences(s.to, s.successor(s.successor(s.to))) || s.fences(s.to, s.bucket) {
+			s.failf("expected no fence")
+		}
+	})
+}
+
+func TestACancellationThatMissesTheOldStoreFails(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		old := faulty.New(s.bucket.Store, 1)
+
+		old.SetAway(true)
+		if err := s.open(s.to.Store, old).Cancel(s.ctx); !errors.Is(err, faulty.ErrAway) {
+			s.failf("expected the outage, found %v", err)
+		}
+
+		old.SetAway(false)
+		s.must(s.open(s.to.Store, old).Cancel(s.ctx))
+	})
+}

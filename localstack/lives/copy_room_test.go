@@ -1,0 +1,54 @@
+package lives
+
+import (
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+)
+
+func TestAFullCopyDeletesWhatHasExpired(t *testing.T) {
+	inScene(t, func(s scene) {
+		for range 5 {
+			s.must(s.round(restore.CopyOptions{}))
+			s.grow(1)
+		}
+
+		// There is room once the oldest checkpoint has gone.
+		oldest := keysIn(s.to, string(format.FolderCheckpoints))[0]
+		full := faulty.New(s.to.Store, 1)
+		full.SetHook(func(op faulty.Op) error {
+			if _, err := s.to.Head(s.ctx, oldest); err == nil && op.Kind == object.OpPut {
+				return object.NewError("put", op.Key, object.ErrFull, nil)
+			}
+			return nil
+		})
+
+		for _, keep := range []time.Duration{time.Hour, time.Hour, time.Second} {
+			s.expect(s.round(restore.CopyOptions{To: full, Keep: keep}), object.ErrFull, "lower --keep")
+			s.plan(s.to.Store)
+		}
+
+		s.must(s.round(restore.CopyOptions{To: full, Keep: time.Second}))
+		if !s.drillPasses(s.to.Store) {
+			s.failf("expected a whole copy")
+		}
+	})
+}
+
+func TestACopierThatIsOvertakenNamesTheOther(t *testing.T) {
+	inScene(t, func(s scene) {
+		slow := s.copier(restore.CopyOptions{})
+		_, err := slow.Round(s.ctx)
+		s.must(err)
+
+		s.grow(1)
+		s.must(s.round(restore.CopyOptions{}))
+
+		_, err = slow.Round(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "another `store copy`")
+	})
+}
