@@ -74,6 +74,7 @@ func (m cuttingOver) awaitQuiet(ctx context.Context, quiet time.Duration) (*roun
 		// That check can take minutes, so one more round must find the source unchanged.
 		if !checked && !m.acceptLoss {
 			m.checkReaders(ctx, &r.survey, r.groups)
+			m.compareLapsed(ctx, &r.survey)
 			checked = len(r.first()) == 0
 			return false
 		}
@@ -136,7 +137,7 @@ func (m cuttingOver) awaitConfirmation(ctx context.Context, answers io.Reader) e
 }
 
 // checkFirst catches up, and fails if a right is lacking, or if applications would get other records here than in the source.
-// Clients may still run meanwhile. From then on the mirror follows without a pause, so that the source forgets nothing unseen.
+// Clients may still run meanwhile.
 func (m cuttingOver) checkFirst(ctx context.Context) error {
 	const attempts = 3 // A comparison fails when a leader changes under it.
 

@@ -47,6 +47,7 @@ type mirror struct {
 	say            voice
 	meter          meter
 	trend          trend
+	lapse          lapse
 	patience       time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
@@ -119,6 +120,9 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		m.trend.add(sample{time.Now(), m.meter.total(), s.lag()})
 	}
 	r.whole = !r.grown && len(s.first()) == 0 && !slices.ContainsFunc(s.pairs, func(p *pair) bool { return p.to.end < p.from.end })
+	if r.whole {
+		m.lapse.noteWholeRound(began)
+	}
 	return r
 }
 

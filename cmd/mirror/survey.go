@@ -41,6 +41,8 @@ type pair struct {
 	compacted bool
 	// retentionBytes and retentionMillis are what limits it after the cut-over, or noLimit.
 	retentionBytes, retentionMillis int64
+	// tombstoneMillis is for how long the source keeps a tombstone, at least.
+	tombstoneMillis int64
 	// open: a transaction was open at the end of the copy when it was surveyed.
 	open bool
 	// stable is where the first such transaction began, or where the copy ended.
@@ -165,6 +167,7 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
 			p.retentionBytes = t.fromConfig.limit("retention.bytes")
 			p.retentionMillis = t.fromConfig.limit("retention.ms")
+			p.tombstoneMillis = t.fromConfig.tombstoneMillis()
 
 			var err error
 			for i, into := range []*int64{&p.to.start, &p.to.end, &p.stable, &p.from.start, &p.from.end} {
