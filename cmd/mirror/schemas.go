@@ -31,8 +31,8 @@ type schemas struct {
 	dryRun bool
 
 	importing bool
-	// copied has the versions that the target is known to have, and whether they are deleted there.
-	copied map[schema.Place]bool
+	// copied has the versions that the target is known to have.
+	copied map[schema.Place]versionState
 	// settings has those that the target is known to have, by subject.
 	settings map[string]subjectSettings
 	// next is when a mirror that follows looks again.
@@ -41,6 +41,12 @@ type schemas struct {
 	// telling guards told, and say during a survey.
 	telling sync.Mutex
 	told    map[string]bool
+}
+
+// versionState is what can change at a place. After a permanent deletion, a registry gives the version to another schema.
+type versionState struct {
+	id      int32
+	deleted bool
 }
 
 // subjectChoice says which subjects are copied.
@@ -57,7 +63,7 @@ func newSchemas(source, target *client.Client, subjects subjectChoice, say *voic
 		subjects: subjects,
 		say:      say,
 		dryRun:   dryRun,
-		copied:   map[schema.Place]bool{},
+		copied:   map[schema.Place]versionState{},
 		settings: map[string]subjectSettings{},
 		told:     map[string]bool{},
 	}
@@ -80,6 +86,12 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 		return nil
 	}
 
+	// The target comes first, so that what another mirror copies meanwhile does not seem to be gone in the source.
+	liveHere, err := s.liveInTarget(ctx)
+	if err != nil {
+		return fmt.Errorf("the target: %w", judged(err))
+	}
+
 	versions, settings, err := s.survey(ctx)
 	if err != nil {
 		return fmt.Errorf("the source: %w", judged(err))
@@ -95,13 +107,16 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	// A schema's id is above those that it refers to, unless it was imported; copyVersion sees to that.
 	order := slices.SortedFunc(maps.Values(versions), func(a, b client.Version) int { return cmp.Compare(a.ID, b.ID) })
 
+	s.forgetChanged(versions, liveHere)
+
 	var list troubles
+	s.checkPurged(&list, versions, liveHere)
 	for _, v := range order {
 		list.add(judged(s.copyVersion(ctx, v, versions, 0)), "version %d of subject %s", v.Version, v.Subject)
 	}
 
 	for _, v := range slices.Backward(order) {
-		if deleted, there := s.copied[placeOf(v)]; there && v.Deleted && !deleted {
+		if ours, there := s.copied[placeOf(v)]; there && v.Deleted && !ours.deleted {
 			list.add(judged(s.deleteVersion(ctx, v)), "the deletion of version %d of subject %s", v.Version, v.Subject)
 		}
 	}
@@ -170,7 +185,7 @@ func (s *schemas) chosenSubjects(ctx context.Context) ([]string, error) {
 	return chosen, nil
 }
 
-// survey returns the versions that are new or newly deleted, and all settings by subject.
+// survey returns the source's versions, and its settings by subject.
 func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, map[string]subjectSettings, error) {
 	subjects, err := s.chosenSubjects(ctx)
 	if err != nil {
@@ -192,7 +207,7 @@ func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, 
 			if err != nil {
 				return err
 			}
-			found, err := s.news(ctx, subject)
+			found, err := s.sourceVersions(ctx, subject)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -206,7 +221,8 @@ func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, 
 	return versions, settings, g.Wait()
 }
 
-func (s *schemas) news(ctx context.Context, subject string) (found []client.Version, _ error) {
+// sourceVersions also reads those that were copied: only the id shows that one has been replaced.
+func (s *schemas) sourceVersions(ctx context.Context, subject string) (found []client.Version, _ error) {
 	var all, live []int32
 	// In this order a version that is registered in between does not pass for a deleted one.
 	err := s.source.Do(ctx, http.MethodGet, client.Path(subject, "/versions?deleted=true"), nil, &all)
@@ -219,18 +235,13 @@ func (s *schemas) news(ctx context.Context, subject string) (found []client.Vers
 
 	for _, number := range all {
 		at := schema.Place{Subject: subject, Version: number}
-		deleted := !slices.Contains(live, number)
-		if was, there := s.copied[at]; there && (was || !deleted) {
-			continue
-		}
-
 		v, err := s.source.Get(ctx, versionPath(at)+"?deleted=true")
 		if orNone(err) != nil {
 			return nil, err
 		}
 		v.Subject = subject
 		v.Version = number
-		v.Deleted = deleted
+		v.Deleted = !slices.Contains(live, number)
 		if err == nil {
 			found = append(found, v)
 		}
@@ -271,7 +282,7 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 	}
 
 	if err == nil {
-		s.copied[placeOf(v)] = ours.Deleted
+		s.copied[placeOf(v)] = versionState{v.ID, ours.Deleted}
 	}
 	return err
 }
@@ -280,6 +291,9 @@ func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
 	if err := s.unlock(ctx, v.Subject); err != nil {
 		return err
 	}
+
+	// A subject that was deleted permanently here has lost its settings.
+	delete(s.settings, v.Subject)
 
 	v.Deleted = false
 	return s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
@@ -312,7 +326,12 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 	}
 
 	if !equal || ours.ID != theirs.ID {
-		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source): mirror into a registry that has none of its own", ours.ID, theirs.ID))
+		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source). "+
+			"If the source has deleted that one permanently, %s. Else mirror into a registry that has none of its own",
+			ours.ID, theirs.ID, purgeAdvice(placeOf(theirs), ours.Deleted)))
+	}
+	if ours.Deleted && !theirs.Deleted {
+		return s.checkRevived(ctx, placeOf(theirs))
 	}
 	return nil
 }
@@ -326,7 +345,7 @@ func (s *schemas) deleteVersion(ctx context.Context, v client.Version) error {
 	}
 
 	err := orNone(s.target.Do(ctx, http.MethodDelete, versionPath(placeOf(v)), nil, nil))
-	s.copied[placeOf(v)] = err == nil
+	s.copied[placeOf(v)] = versionState{v.ID, err == nil}
 	return err
 }
 

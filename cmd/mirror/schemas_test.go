@@ -200,3 +200,62 @@ func TestSubjectsCanBeLeftOut(t *testing.T) {
 	m.source.expect(`POST /subjects/outer/versions {"schema":"\"bytes\"","references":[{"name":"r","subject":"remote","version":1}]}`, "")
 	m.expect(m.start(false), "it refers to the subject remote, which is left out")
 }
+
+func (r testRegistry) purge(path string) {
+	r.t.Helper()
+	r.expect("DELETE "+path, "")
+	r.expect("DELETE "+path+"?permanent=true", "")
+}
+
+func TestWhatTheSourceHasDeletedPermanentlyIsNamed(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, "")
+	m.source.expect("POST /subjects/a/versions "+longSchema, "")
+	running := m.start(false)
+	m.expect(running, "")
+
+	m.source.purge("/subjects/a/versions/2")
+	m.expect(running, "version 2 of subject a: only the target has it")
+	m.expect(m.start(true), "`thermocline schema delete 'a' --version 2`")
+
+	m.target.purge("/subjects/a/versions/2")
+	m.expect(running, "")
+
+	m.source.purge("/subjects/a")
+	m.expect(m.start(true), "")
+	if want := "only the target has subject a"; !strings.Contains(m.said.String(), want) {
+		t.Errorf("expected %q, found %q", want, m.said.String())
+	}
+}
+
+func TestAVersionThatTheSourceHasReplacedIsNamed(t *testing.T) {
+	m := newMigration(t, nil)
+	register := func(text string) {
+		m.source.expect("POST /subjects/a/versions "+text, `"version":1`)
+		m.source.expect(`PUT /config/a {"compatibility":"NONE"}`, "")
+	}
+	register(intSchema)
+	running := m.start(false)
+	m.expect(running, "")
+
+	m.source.purge("/subjects/a")
+	register(longSchema)
+	m.expect(running, "--version 1` here, and then again with --permanent")
+
+	m.target.purge("/subjects/a/versions/1")
+	m.expect(running, "")
+	m.target.expect("GET /schemas/ids/2", "long")
+	m.target.expect("GET /config/a", "NONE")
+
+	// The same schema comes back with its id, after its soft deletion was copied.
+	m.source.expect("DELETE /subjects/a", "")
+	m.expect(running, "")
+	m.source.expect("DELETE /subjects/a?permanent=true", "")
+	register(longSchema)
+	m.expect(running, "--version 1 --permanent`")
+	m.expect(m.start(true), "in use in the source, and deleted in the target")
+
+	m.target.expect("DELETE /subjects/a/versions/1?permanent=true", "")
+	m.expect(running, "")
+	m.target.expect("GET /subjects/a/versions", "[1]")
+}

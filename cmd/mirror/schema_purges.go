@@ -1,0 +1,97 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/cmd/registry/client"
+	"thermocline/metadata/schema"
+)
+
+// A permanent deletion leaves no trace in the source. What it leaves in the target looks like a schema
+// of the target's own, so the mirror names it and does not delete it.
+
+// liveVersions are the versions that are not deleted, by subject.
+type liveVersions map[string][]int32
+
+func (s *schemas) liveInTarget(ctx context.Context) (liveVersions, error) {
+	var subjects []string
+	if err := s.target.Do(ctx, http.MethodGet, "/subjects", nil, &subjects); err != nil {
+		return nil, err
+	}
+	subjects = slices.DeleteFunc(subjects, func(subject string) bool { return !s.subjects.has(subject) })
+
+	live := liveVersions{}
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(subjectsAtOnce)
+	for _, subject := range subjects {
+		g.Go(func() error {
+			var numbers []int32
+			err := s.target.Do(ctx, http.MethodGet, client.Path(subject, "/versions"), nil, &numbers)
+
+			mu.Lock()
+			defer mu.Unlock()
+			live[subject] = numbers
+			return orNone(err)
+		})
+	}
+	return live, g.Wait()
+}
+
+// forgetChanged has the versions compared again that have changed in either registry since they were copied.
+func (s *schemas) forgetChanged(inSource map[schema.Place]client.Version, liveHere liveVersions) {
+	maps.DeleteFunc(s.copied, func(at schema.Place, known versionState) bool {
+		theirs := versionState{inSource[at].ID, inSource[at].Deleted}
+		deletedHere := !slices.Contains(liveHere[at.Subject], at.Version)
+		return known != theirs || known.deleted != deletedHere
+	})
+}
+
+// checkPurged notes the versions that only the target has. New schemas would have to be compatible with them.
+func (s *schemas) checkPurged(list *troubles, inSource map[schema.Place]client.Version, liveHere liveVersions) {
+	shared := map[string]bool{}
+	for at := range inSource {
+		shared[at.Subject] = true
+	}
+
+	for _, subject := range slices.Sorted(maps.Keys(liveHere)) {
+		if !shared[subject] { // The target may have subjects of its own.
+			s.tell("warning: only the target has subject %s: if the source has deleted it permanently, run `thermocline schema delete %s` here",
+				subject, shellWords([]string{subject}))
+			continue
+		}
+
+		for _, number := range liveHere[subject] {
+			at := schema.Place{Subject: subject, Version: number}
+			if _, there := inSource[at]; !there {
+				text := "only the target has it. If the source has deleted it permanently, " + purgeAdvice(at, false) +
+					". Else name the subject in --exclude-subjects"
+				list.add(stuck(text), "version %d of subject %s", number, subject)
+			}
+		}
+	}
+}
+
+// checkRevived fails if the source uses a version that is deleted in the target.
+// It asks again, since another mirror may have copied a deletion after the survey.
+func (s *schemas) checkRevived(ctx context.Context, at schema.Place) error {
+	if _, err := s.source.Get(ctx, versionPath(at)); err != nil {
+		return orNone(err)
+	}
+	return stuck("it is in use in the source, and deleted in the target: to have it copied again, " + purgeAdvice(at, true))
+}
+
+func purgeAdvice(at schema.Place, softDeleted bool) string {
+	command := fmt.Sprintf("thermocline schema delete %s --version %d", shellWords([]string{at.Subject}), at.Version)
+	if softDeleted {
+		return fmt.Sprintf("run `%s --permanent` here", command)
+	}
+	return fmt.Sprintf("run `%s` here, and then again with --permanent", command)
+}
