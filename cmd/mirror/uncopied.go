@@ -71,37 +71,3 @@ func (c *cluster) checkPendingCommits(ctx context.Context, r *round) {
 		}
 	}
 }
-
-// checkMoved notes what the source has got for topics that are open here, as after a cut-over that was stopped midway.
-func (m *mirror) checkMoved(ctx context.Context, s *survey) {
-	const text = "it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, " + startAnew +
-		". Else publish those records here, and then delete them in the source or leave the topic out (--exclude)"
-
-	for some := range slices.Chunk(s.moved, namesAtOnce) {
-		var request kadm.OffsetForLeaderEpochRequest
-		for _, t := range some {
-			for _, p := range t.to.Partitions {
-				request.Add(t.name, p.Partition, t.toConfig.lastCopiedEpoch())
-			}
-		}
-
-		copied, copiedErr := m.target.OffsetForLeaderEpoch(ctx, request)
-		starts, startsErr := m.source.ListStartOffsets(ctx, names(some)...)
-		ends, endsErr := m.source.ListEndOffsets(ctx, names(some)...)
-		if s.add(cmp.Or(copiedErr, startsErr, endsErr, starts.Error(), ends.Error()), "the topics that were cut over before") {
-			return
-		}
-
-		ends.Each(func(end kadm.ListedOffset) {
-			here, listed := copied[end.Topic][end.Partition]
-			err := here.Err
-			if _, asked := request[end.Topic][end.Partition]; asked && !listed {
-				err = errUnanswered
-			}
-			if first := max(here.EndOffset, starts[end.Topic][end.Partition].Offset); err == nil && first < end.Offset {
-				err = stuck(fmt.Sprintf(text, first, end.Offset-1))
-			}
-			s.add(err, "%s/%d", end.Topic, end.Partition)
-		})
-	}
-}

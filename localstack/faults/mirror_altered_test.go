@@ -2,6 +2,7 @@ package faults_test
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -53,6 +54,58 @@ func TestCutOverNamesRecordsThatCameAfterAnEarlierOne(t *testing.T) {
 
 	m.trim(m.source, "first", 13)
 	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+func TestCutOverNamesATopicThatWasMadeAnewAfterAnEarlierOne(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	m.create("first", 1)
+	must(t, m.send(m.client(m.from), "first", 10))
+	m.mustMirror("--once")
+	m.mustMirror("--cut-over", "--quiet-for=0", "--topics=first")
+	m.trim(m.target, "first", 5)
+
+	_, err := m.source.DeleteTopic(m.ctx, "first")
+	must(t, err)
+	m.create("first", 1)
+	m.mustMirror("--verify")
+
+	// The new log ends before the copy's start, inside the copy, at its end, and beyond it.
+	written := 0
+	for _, end := range []int{3, 7, 10, 12} {
+		must(t, m.send(m.client(m.from), "first", end-written))
+		written = end
+		m.refuses(fmt.Sprintf("the source has another log now, with the offsets 0 to %d,", end-1))
+	}
+
+	m.trim(m.source, "first", 12)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+}
+
+func TestUpkeepAfterACutOverIsNotTakenForANewTopic(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
+	m.create("orders", 1)
+	m.create("first", 1, "cleanup.policy=compact,delete")
+	must(t, m.send(m.client(m.from), "first", 10))
+	m.mustMirror("--once")
+	m.mustMirror("--cut-over", "--quiet-for=0", "--topics=first")
+
+	for range 2 {
+		must(t, m.send(m.client(m.to), "first", 10))
+	}
+	m.set(m.target, "first", "max.compaction.lag.ms", "1")
+	must(t, faults.Until(m.ctx, "the target has compacted", func() error {
+		if n := len(m.committed(m.to, "first", 30)); n != 10 {
+			return fmt.Errorf("%d records", n)
+		}
+		return nil
+	}))
+	m.mustMirror("--verify")
+
+	m.trim(m.target, "first", 25)
+	m.succeeds("--verify", "no copied record is left to compare with")
 }
 
 func TestAFollowingMirrorLeavesGroupsAloneAfterTheCutOver(t *testing.T) {

@@ -1,0 +1,143 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"golang.org/x/sync/errgroup"
+
+	"thermocline/wal/batch"
+)
+
+// movedPair is a partition that has been cut over. to.end is where the target's own records begin.
+type movedPair struct {
+	from, to        log
+	lastCopiedEpoch int32
+}
+
+// checkMoved notes what the source has got for topics that are open here, as after a cut-over that was stopped midway.
+func (m *mirror) checkMoved(ctx context.Context, s *survey) {
+	var readers errgroup.Group
+	readers.SetLimit(stepsAtOnce)
+
+	for some := range slices.Chunk(s.moved, namesAtOnce) {
+		for _, p := range m.measureMoved(ctx, s, some) {
+			if p.from.start >= p.from.end {
+				continue
+			}
+			if p.to.start >= max(p.from.end, p.to.end) {
+				m.say.once("warning: %s was cut over before, and no copied record is left to compare with: see that nobody writes to it in the source", p.from.topic)
+			}
+
+			readers.Go(func() error {
+				s.add(p.check(ctx, m.source, m.target), "%s/%d", p.from.topic, p.from.partition)
+				return nil
+			})
+		}
+	}
+	_ = readers.Wait() // The survey has their errors.
+}
+
+func (m *mirror) measureMoved(ctx context.Context, s *survey, topics []*topic) (pairs []*movedPair) {
+	var request kadm.OffsetForLeaderEpochRequest
+	for _, t := range topics {
+		for _, p := range t.to.Partitions {
+			request.Add(t.name, p.Partition, t.toConfig.lastCopiedEpoch())
+		}
+	}
+
+	copied, copiedErr := m.target.OffsetForLeaderEpoch(ctx, request)
+	kept, keptErr := m.target.ListStartOffsets(ctx, names(topics)...)
+	starts, startsErr := m.source.ListStartOffsets(ctx, names(topics)...)
+	ends, endsErr := m.source.ListEndOffsets(ctx, names(topics)...)
+	if s.add(cmp.Or(copiedErr, keptErr, startsErr, endsErr, kept.Error(), starts.Error(), ends.Error()), "the topics that were cut over before") {
+		return nil
+	}
+
+	for _, t := range topics {
+		for n, end := range ends[t.name] {
+			here, listed := copied[t.name][n]
+			if _, asked := request[t.name][n]; asked && !listed {
+				here.Err = errUnanswered
+			}
+			if s.add(here.Err, "%s/%d", t.name, n) {
+				continue
+			}
+
+			p := &movedPair{logOf(&t.from, n), logOf(&t.to, n), t.toConfig.lastCopiedEpoch()}
+			p.from.start, p.from.end = starts[t.name][n].Offset, end.Offset
+			p.to.start, p.to.end = kept[t.name][n].Offset, here.EndOffset
+			pairs = append(pairs, p)
+		}
+	}
+	return pairs
+}
+
+// check fails if the source has records that were not copied.
+func (p *movedPair) check(ctx context.Context, source, target *cluster) error {
+	const remedy = "publish those records here, and then delete them in the source or leave the topic out (--exclude)"
+
+	anew, err := p.isMadeAnew(ctx, source, target)
+	switch {
+	case err != nil:
+		return fmt.Errorf("it was cut over before, and cannot be compared (--exclude leaves it out): %w", err)
+	case anew:
+		return stuck(fmt.Sprintf("it was cut over before, and the source has another log now, with the offsets %d to %d, as when a producer makes the topic anew: %s",
+			p.from.start, p.from.end-1, remedy))
+	case p.from.end > p.to.end:
+		return stuck(fmt.Sprintf("it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, %s. Else %s",
+			max(p.to.end, p.from.start), p.from.end-1, startAnew, remedy))
+	}
+	return nil
+}
+
+// isMadeAnew tells that the source's log ends before a record that was copied, or has another one where the copy ends.
+// It goes by records, since the cut-over has deleted the origin's id.
+func (p *movedPair) isMadeAnew(ctx context.Context, source, target *cluster) (bool, error) {
+	// A forced cut-over writes markers that the source never had.
+	beyond := cursor{target, read{log: &p.to, offset: max(p.from.end, p.to.start)}, p.to.end}
+	b, err := beyond.find(ctx, func(b batch.Batch) bool { return !b.IsControl() })
+	if err != nil {
+		return false, err
+	}
+	if b != nil && b.LeaderEpoch() <= p.lastCopiedEpoch {
+		return true, nil
+	}
+
+	last := min(p.from.end, p.to.end) - 1
+	if last < max(p.from.start, p.to.start) {
+		return false, nil
+	}
+
+	ours, err := target.recordAt(ctx, &p.to, last)
+	if err != nil || ours == "" || ours == anyMarker {
+		return false, err
+	}
+	theirs, err := source.recordAt(ctx, &p.from, last)
+	return theirs != "" && theirs != ours, err
+}
+
+const anyMarker = "marker"
+
+// recordAt returns a text by which to compare a record. It is empty where compaction has left nothing.
+func (c *cluster) recordAt(ctx context.Context, l *log, offset int64) (text string, _ error) {
+	at := cursor{c, read{log: l, offset: offset}, offset + 1}
+	b, err := at.next(ctx)
+	if b == nil {
+		return "", err
+	}
+	if b.IsControl() {
+		return anyMarker, nil
+	}
+
+	err = batch.Iterate(b, func(r batch.Record) bool {
+		if b.BaseOffset()+int64(r.OffsetDelta) == offset {
+			text = fmt.Sprintf("%d %x %x", r.Timestamp, r.Key, r.Value)
+		}
+		return text == ""
+	})
+	return text, err
+}
