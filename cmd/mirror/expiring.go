@@ -43,44 +43,76 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	}
 }
 
-// checkUnread fails if the first record that the source has from next on will be deleted here: as one
-// of those that have expired, below first, or for the partition's size.
+// checkUnread fails if retention can delete a record here that the source has from next on.
+// first is the first record that has not expired.
 func (m *mirror) checkUnread(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) error {
 	const remedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
 
-	// An expired batch stays behind a younger one, but only until compaction removes that one.
-	// Nor does a batch from the future hold it, since that may age from its upload.
-	fromFuture := first.Timestamp > time.Now().Add(time.Minute).UnixMilli()
-	expiresAnywhere := (p.compacted || fromFuture) && p.retentionMillis != noLimit
+	// An expired record is safe only behind one that is sure to stay. retention.bytes may take any that the group has read.
+	shielded := first.Offset <= next && p.stopsRetention(first.Timestamp) && p.retentionBytes == noLimit
+	unread := cursor{m.source, read{log: &p.from, offset: next}, p.to.end}
 
-	kept := first.Offset
-	if next >= kept && !expiresAnywhere && p.retentionBytes == noLimit {
+	if p.retentionMillis != noLimit && !shielded {
+		expired, err := p.findExpired(ctx, unread)
+		if err != nil {
+			return err
+		}
+		if len(expired) > 0 {
+			return stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and can be deleted after the cut-over: "+remedies,
+				expired[0], max(slices.Max(expired), first.Offset-1), "retention.ms"))
+		}
+	}
+
+	if p.retentionBytes == noLimit {
 		return nil
 	}
 
-	source := cursor{m.source, read{log: &p.from, offset: next}, p.to.end}
-	b, err := source.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
+	b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
 	if b == nil {
 		return err
-	}
-	unread := max(next, b.BaseOffset())
-
-	if expiresAnywhere && b.MaxTimestamp() < time.Now().UnixMilli()-p.retentionMillis {
-		kept = max(kept, b.LastOffset()+1)
-	}
-
-	// A batch is as old as its newest record. One without timestamps begins to age when it is uploaded.
-	if b.LastOffset() < kept && b.MaxTimestamp() >= 0 {
-		return stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and are deleted after the cut-over: "+remedies,
-			unread, kept-1, "retention.ms"))
 	}
 
 	beyond, err := m.target.exceedsSize(ctx, p, b)
 	if beyond {
 		return stuck(fmt.Sprintf("it has yet to read offset %d, which lies beyond retention.bytes and is deleted after the cut-over: "+remedies,
-			unread, "retention.bytes"))
+			max(next, b.BaseOffset()), "retention.bytes"))
 	}
 	return err
+}
+
+// stopsRetention tells whether retention.ms is sure to stop at a batch of that time. Compaction may remove any batch.
+// One without a timestamp, or from the future, may age from its upload.
+func (p *pair) stopsRetention(timestamp int64) bool {
+	dated := timestamp >= 0 && timestamp <= time.Now().Add(time.Minute).UnixMilli()
+	return dated && !p.compacted && !p.hasExpired(timestamp)
+}
+
+func (p *pair) hasExpired(timestamp int64) bool {
+	return timestamp >= 0 && timestamp < time.Now().UnixMilli()-p.retentionMillis
+}
+
+// findExpired returns the offsets of expired records in the first batch that has any, unless retention stops before it.
+// It goes by records, since compaction may take the younger ones out of a batch.
+func (p *pair) findExpired(ctx context.Context, unread cursor) (expired []int64, _ error) {
+	next := unread.read.offset
+
+	for len(expired) == 0 {
+		b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
+		if b == nil || p.stopsRetention(b.MaxTimestamp()) {
+			return nil, err
+		}
+
+		err = batch.Iterate(b, func(r batch.Record) bool {
+			if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= next && p.hasExpired(r.Timestamp) {
+				expired = append(expired, offset)
+			}
+			return true
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return expired, nil
 }
 
 // hasRecordsFrom tells whether a consumer that is at offset gets anything of b.

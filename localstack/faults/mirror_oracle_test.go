@@ -131,6 +131,11 @@ func (s *story) nextUnread(group, topic string, p int32) []batch.Batch {
 }
 
 func (s *story) losesByTime(r refusal) bool {
+	if r.topic.byTime && r.topic.compacted { // Compaction may remove all younger records around an expired one.
+		records := s.consume(s.source, r.name, r.partition, s.offset(s.source, r.group, r.name, r.partition), kgo.ReadUncommitted())
+		return slices.ContainsFunc(records, func(x *kgo.Record) bool { return time.Since(x.Timestamp) > storyRetention })
+	}
+
 	unread := s.nextUnread(r.group, r.name, r.partition)
 	return r.topic.byTime && len(unread) > 0 && hasExpired(unread[0])
 }

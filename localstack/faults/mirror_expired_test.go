@@ -1,0 +1,61 @@
+package faults_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestAnExpiredRecordIsSafeOnlyBehindOneThatStays(t *testing.T) {
+	t.Parallel()
+	const (
+		young, old, future = 0, 2 * time.Hour, -1000 * time.Hour
+
+		byAge, bySize, byKey = "cleanup.policy=delete", "retention.bytes=100000", "cleanup.policy=compact,delete"
+	)
+	type ages [][]time.Duration // of each batch's records
+
+	m := smallMigration(t, nil)
+	producer := m.client(m.from, kgo.ManualFlushing())
+
+	for _, c := range []struct {
+		topic, config string
+		log           ages
+		next          int64
+		safe          bool
+	}{
+		{"age", byAge, ages{{young}, {old}}, 1, true},
+		{"age-future", byAge, ages{{future}, {old}}, 0, false},
+		{"size-read", bySize, ages{{young}, {old}}, 1, false},
+		{"size-unread", bySize, ages{{young}, {old}}, 0, true},
+		{"key-further-on", byKey, ages{{young}, {old}}, 0, false},
+		{"key-same-batch", byKey, ages{{young, old}}, 0, false},
+		{"key-read", byKey, ages{{old, young}}, 1, true},
+	} {
+		m.create(c.topic, 1, c.config, "retention.ms=3600000", "message.timestamp.after.max.ms=9223372036854775807")
+		for _, records := range c.log {
+			for _, age := range records {
+				record := &kgo.Record{Topic: c.topic, Key: fmt.Append(nil, age), Value: []byte{}, Timestamp: time.Now().Add(-age)}
+				producer.Produce(m.ctx, record, nil)
+			}
+			must(t, producer.Flush(m.ctx))
+		}
+
+		var offsets kadm.Offsets
+		offsets.AddOffset(c.topic, 0, c.next, -1)
+		must(t, m.source.CommitAllOffsets(m.ctx, c.topic, offsets))
+
+		expected := "the offsets 1 to 1, which are older than retention.ms"
+		if c.safe {
+			expected = "1 topic cut over"
+		}
+		out, err := m.mirror(m.ctx, "--cut-over", "--quiet-for=0", "--topics", c.topic)
+		if (err == nil) != c.safe || !strings.Contains(out, expected) {
+			t.Errorf("%s: expected %q, found %v: %s", c.topic, expected, err, out)
+		}
+	}
+}
