@@ -9,6 +9,7 @@ import (
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/compact"
 	"thermocline/tiering/format"
@@ -199,6 +200,7 @@ func (d *dirty) filter(ctx context.Context, s *stretch, t *settings.Topic) *comp
 	r := compact.Round{
 		Newest: d.newest, DeleteRetention: t.DeleteRetentionMs, Aborted: d.aborted,
 		KeepTombstones: t.HasTable,
+		FirstOwnEpoch:  metadata.FirstEpochBase(d.view.Config),
 		Now:            func() int64 { return d.w.o.Now().UnixMilli() },
 	}
 	if r.Older, r.OlderCleanTo = d.w.older(ctx, d.view, s.Ref); s.borrower != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/localstack/faults"
 )
@@ -66,4 +67,35 @@ func TestVerifyNamesAnACLThatWasRevoked(t *testing.T) {
 	if !strings.Contains(out, `only the target has the ACL ALLOW READ for "User:leaver"`) {
 		t.Errorf("expected the revoked ACL to be named, found: %s", out)
 	}
+}
+
+// The tombstone is overdue when it is copied. A reader who gets its value here must get it too.
+func TestACopiedTombstoneOutlastsItsValue(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, map[string]string{"log.cleaner.backoff.ms": "100"})
+	m.create("orders", 1, "cleanup.policy=compact", "delete.retention.ms=0")
+	m.kilobytes("orders", "erased")
+	m.mustMirror("--once")
+
+	must(t, m.client(m.from).ProduceSync(m.ctx, &kgo.Record{Topic: "orders", Key: []byte("erased")}).FirstErr())
+	m.kilobytes("orders", "last")
+	m.set(m.source, "orders", "max.compaction.lag.ms", "1")
+
+	losesOnlyTheValue := func(at []string) {
+		var left int
+		must(t, faults.Until(m.ctx, "the value has gone", func() error {
+			if left = len(m.committed(at, "orders", 3)); left == 3 {
+				return fmt.Errorf("%d records", left)
+			}
+			return nil
+		}))
+		if left != 2 {
+			t.Fatalf("expected the tombstone and the last record, found %d records", left)
+		}
+	}
+	losesOnlyTheValue(m.from)
+
+	m.set(m.source, "orders", "delete.retention.ms", "3600000")
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	losesOnlyTheValue(m.to)
 }

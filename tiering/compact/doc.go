@@ -21,6 +21,7 @@
 //     into its batch (KIP-534). The order of the runs matters for tombstones alone:
 //     were a newer run ahead of an older one, a tombstone could be gone while what it
 //     deletes is still there.
+//   - Such a time that another cluster has written does not count.
 //   - Offsets stay what they are, with gaps where records went. A batch of which
 //     nothing is left goes too, but for the last one below Map.End: without it a
 //     consumer could wait for an end of the log that it never gets to.

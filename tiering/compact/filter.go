@@ -2,7 +2,9 @@ package compact
 
 import (
 	"cmp"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"sort"
 
@@ -33,6 +35,8 @@ type Round struct {
 	OlderCleanTo int64
 	// End, unless 0, is where what comes through the filter ends, while the log goes on elsewhere.
 	End int64
+	// FirstOwnEpoch tells mirrored batches: their leader epochs are lower.
+	FirstOwnEpoch int32
 }
 
 // Filter is one round's way through a partition's log, from its start. It belongs to
@@ -88,10 +92,15 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 	if err := b.CheckCRC(); err != nil { // what is written again gets a new one
 		return nil, err
 	}
+
+	// A mirrored batch brings its horizon along, while readers here may still get what it deletes. So its time begins anew.
+	if b.LeaderEpoch() < f.r.FirstOwnEpoch && b.LastOffset() >= f.r.Newest.From() {
+		b = withoutHorizon(b)
+	}
+
 	horizon, waits := b.DeleteHorizon()
 	// All that it deletes has gone, or goes in this round.
 	spent := b.LastOffset() < f.r.Newest.End() && (!f.r.Older || b.LastOffset() < f.r.OlderCleanTo)
-	// A mirrored batch brings its horizon along, before what it deletes is gone here.
 	due := waits && spent && horizon <= f.r.Now()
 	v, err := f.judge(b, due)
 	switch {
@@ -106,6 +115,21 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 	default:
 		return f.retain(b, batch.KeepHorizon)
 	}
+}
+
+// withoutHorizon clears the attribute in a copy of b. The base timestamp stays, since those of the records count from it.
+func withoutHorizon(b batch.Batch) batch.Batch {
+	const crcAt, attributesAt, hasHorizon = 17, 21, 1 << 6
+
+	if _, has := b.DeleteHorizon(); !has {
+		return b
+	}
+
+	out := slices.Clone(b)
+	binary.BigEndian.PutUint16(out[attributesAt:], uint16(b.Attributes()&^hasHorizon))
+	crc := crc32.Checksum(out[attributesAt:], crc32.MakeTable(crc32.Castagnoli))
+	binary.BigEndian.PutUint32(out[crcAt:], crc)
+	return out
 }
 
 // verdict is what a batch has that stays.

@@ -50,3 +50,40 @@ func TestASupersededTombstoneStaysForATable(t *testing.T) {
 		}
 	}
 }
+
+func TestTheTimeOfAMirroredTombstoneBeginsHere(t *testing.T) {
+	type step struct {
+		now int64
+		// older: another shard still has the value.
+		older bool
+		left  int
+	}
+
+	for name, steps := range map[string][]step{
+		"in one shard": {{100, false, 1}, {109, false, 1}, {110, false, 0}},
+		"after a move": {{50, true, 1}, {100, false, 1}, {109, false, 1}, {110, false, 0}},
+	} {
+		b := batch.NewBuilder(batch.BuilderOptions{BaseOffset: 7, LeaderEpoch: 3}).Add(1, []byte("k"), nil).Build()
+		b, err := batch.Retain(b, 5, func(batch.Record) bool { return true })
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var clean int64
+		for _, s := range steps {
+			m := NewMap(clean, 1<<20, nil)
+			if _, err := m.Add(b); err != nil {
+				t.Fatal(err)
+			}
+			clean = m.End()
+
+			b, err = NewFilter(Round{Newest: m, FirstOwnEpoch: 4, Older: s.older, DeleteRetention: 10, Now: func() int64 { return s.now }}).Batch(b)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if b.Count() != s.left || s.left > 0 && b.MaxTimestamp() != 1 {
+				t.Fatalf("%s, at %d: expected %d records of the time 1, found %d of the time %d", name, s.now, s.left, b.Count(), b.MaxTimestamp())
+			}
+		}
+	}
+}
