@@ -2,9 +2,7 @@ package compact
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"sort"
 
@@ -95,7 +93,7 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 
 	// A mirrored batch brings its horizon along, while readers here may still get what it deletes. So its time begins anew.
 	if b.LeaderEpoch() < f.r.FirstOwnEpoch && b.LastOffset() >= f.r.Newest.From() {
-		b = withoutHorizon(b)
+		b = batch.WithoutHorizon(b)
 	}
 
 	horizon, waits := b.DeleteHorizon()
@@ -115,21 +113,6 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 	default:
 		return f.retain(b, batch.KeepHorizon)
 	}
-}
-
-// withoutHorizon clears the attribute in a copy of b. The base timestamp stays, since those of the records count from it.
-func withoutHorizon(b batch.Batch) batch.Batch {
-	const crcAt, attributesAt, hasHorizon = 17, 21, 1 << 6
-
-	if _, has := b.DeleteHorizon(); !has {
-		return b
-	}
-
-	out := slices.Clone(b)
-	binary.BigEndian.PutUint16(out[attributesAt:], uint16(b.Attributes()&^hasHorizon))
-	crc := crc32.Checksum(out[attributesAt:], crc32.MakeTable(crc32.Castagnoli))
-	binary.BigEndian.PutUint32(out[crcAt:], crc)
-	return out
 }
 
 // verdict is what a batch has that stays.

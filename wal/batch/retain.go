@@ -66,6 +66,18 @@ func Retain(b Batch, horizon int64, keep func(Record) bool) (Batch, error) {
 	return nb, nil
 }
 
+// WithoutHorizon returns b, or a copy without its delete horizon. The first timestamp stays, since those of the records count from it.
+func WithoutHorizon(b Batch) Batch {
+	if _, has := b.DeleteHorizon(); !has {
+		return b
+	}
+
+	out := Batch(append([]byte(nil), b...))
+	out.putI16(offAttributes, out.Attributes()&^attrDeleteHorizon)
+	out.seal()
+	return out
+}
+
 // emptied is b's header alone: no records, no codec, no horizon, no timestamps.
 func emptied(b Batch) Batch {
 	nb := Batch(append([]byte(nil), b[:HeaderLen]...))
