@@ -183,7 +183,7 @@ func (b *Broker) Remarks() []string {
 			out = append(out, fmt.Sprintf("broker %d: shard %d: acks=all waits, since a replica has fallen out of sync and that cannot be recorded in the object store: if this lasts more than some seconds, bring either back", b.ID, o.ID))
 		}
 		if len(o.InSync().Unrecorded) > 0 {
-			out = append(out, fmt.Sprintf("broker %d: shard %d: acks=all continues without a replica, which the object store has yet to record: bring both back", b.ID, o.ID))
+			out = append(out, fmt.Sprintf("broker %d: shard %d: acks=all continues without a replica, which the object store has yet to record: bring both back, or only the store if that replica is being moved", b.ID, o.ID))
 		}
 	}
 	rows := b.View.Cluster().Replicas(b.Replica)
