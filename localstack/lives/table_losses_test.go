@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"thermocline/ingest/restore"
 	"thermocline/ingest/upkeep/tables"
@@ -123,4 +124,23 @@ func TestACopierNoticesAVersionWhoseNumberIsUsedAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestADamagedOlderVersionExpiresFromTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.must(s.round(restore.CopyOptions{}))
+
+		key := newestMetadata(s.to)
+		s.to.write(key, []byte("damaged"))
+		for range 4 {
+			s.addRows(p)
+			s.must(s.round(restore.CopyOptions{Keep: time.Second}))
+		}
+
+		if slices.Contains(s.to.Keys(), key) || !s.drillPasses(s.to.Store) {
+			s.failf("expected a whole copy without %s", key)
+		}
+	})
 }

@@ -221,15 +221,12 @@ func (b Bucket) SweepBackups(ctx context.Context, since int64, wanted []string) 
 			return err
 		}
 
-		first, err := versions.firstNeeded(ctx, since)
-		if err != nil {
-			return err
+		for {
+			err := versions.expire(ctx, since, slices.Contains(wanted, prefix))
+			if !versions.passOver(err) {
+				return err
+			}
 		}
-		if first == len(versions.files) && !slices.Contains(wanted, prefix) {
-			_, err := b.deleteWhere(ctx, prefix, func(string) bool { return true })
-			return err
-		}
-		return versions.sweep(ctx, max(first-1, 0))
 	})
 }
 
@@ -259,6 +256,35 @@ func (b *backups) number(file object.Info) int64 {
 
 func (b *backups) at(ctx context.Context, position int) (*Version, error) {
 	return b.loadVersion(ctx, b.prefix, b.number(b.files[position]), b.files[position].Size)
+}
+
+func (b *backups) expire(ctx context.Context, since int64, wanted bool) error {
+	first, err := b.firstNeeded(ctx, since)
+	if err != nil {
+		return err
+	}
+
+	if first == len(b.files) && !wanted {
+		_, err := b.deleteWhere(ctx, b.prefix, func(string) bool { return true })
+		return err
+	}
+	return b.sweep(ctx, max(first-1, 0))
+}
+
+// passOver takes a damaged metadata file out of the list, unless it is the newest. It goes with the version before it.
+func (b *backups) passOver(err error) bool {
+	d, isDamage := errors.AsType[*damage](err)
+	if !isDamage {
+		return false
+	}
+
+	at := slices.IndexFunc(b.files, func(file object.Info) bool { return file.Key == d.key })
+	if at < 0 || at == len(b.files)-1 {
+		return false
+	}
+
+	b.files = slices.Delete(b.files, at, at+1)
+	return true
 }
 
 // firstNeeded returns the position of the first version that was committed after a time.
