@@ -131,9 +131,3 @@ func Mentions(key string, value []byte) (Mention, bool) {
 	}
 	return Mention{}, false
 }
-
-// OfOffsetKey returns the group of a slot's record, if that is a committed offset.
-func OfOffsetKey(key string) (name string, isOffset bool) {
-	k, err := parseKey(key)
-	return k.group, err == nil && k.kind == kindOffset
-}

@@ -180,6 +180,10 @@ func Look(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.cutBack()
+	if p.notClosed != nil {
+		warnOfDeletedInput(p, &o)
+		warnOfLocalState(p, &o)
+	}
 	return p, p.signs(ctx, &o)
 }
 

@@ -69,17 +69,6 @@ func groupsOnlyIn(old, promoted *Plan) []string {
 
 func groupsWithOffsets(p *Plan) map[string]bool {
 	names := map[string]bool{}
-	note := func(_ uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
-		for key := range records {
-			if name, isOffset := group.OfOffsetKey(key); isOffset {
-				names[name] = true
-			}
-		}
-		return nil
-	}
-
-	for _, s := range p.Shards {
-		s.State.EachSlot(note)
-	}
+	eachOffset(p, func(c group.Position) { names[c.Group] = true })
 	return names
 }

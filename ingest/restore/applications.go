@@ -1,0 +1,72 @@
+package restore
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+
+	"thermocline/ingest/group"
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
+)
+
+// This file warns of applications that have acted on commits which do not return.
+
+// warnOfDeletedInput names the groups that return to records which somebody has deleted on purpose.
+//
+// Kafka Streams commits offset 300 of a repartition topic, and deletes what lies before. If its group returns at 76, it
+// never processes 76 to 299 again, although their results may be lost. Such records often go before their upload.
+func warnOfDeletedInput(p *Plan, o *Options) {
+	type place struct {
+		topic     string
+		partition int32
+	}
+
+	starts := map[place]int64{}
+	for key, v := range servedPartitions(p) {
+		if v.Config["retention.ms"] == "-1" || strings.HasSuffix(v.Topic, "-repartition") {
+			starts[place{v.Topic, key.Partition}] = v.LogStart
+		}
+	}
+
+	behind := map[string]group.Position{}
+	eachOffset(p, func(c group.Position) {
+		if c.Offset >= 0 && c.Offset < starts[place{c.Topic, c.Partition}] {
+			behind[c.Group] = c
+		}
+	})
+
+	for _, name := range slices.Sorted(maps.Keys(behind)) {
+		c := behind[name]
+		o.Say("WARNING: group %q returns to records that were deleted, such as %s/%d offsets %d to %d. Their results may be missing: "+
+			"have the application process its input again, for Kafka Streams with kafka-streams-application-reset",
+			name, c.Topic, c.Partition, c.Offset, starts[place{c.Topic, c.Partition}]-1)
+	}
+}
+
+// warnOfLocalState is for Kafka Streams, which cannot tell that its stores are ahead of their changelogs.
+func warnOfLocalState(p *Plan, o *Options) {
+	isChangelog := func(t *metadata.Topic) bool { return strings.HasSuffix(t.Name, "-changelog") }
+
+	if at := slices.IndexFunc(p.Topics, isChangelog); at >= 0 {
+		o.Say("WARNING: %s looks like a topic of Kafka Streams. Stop all instances of such applications, and delete their state.dir, "+
+			"or they count records twice", p.Topics[at].Name)
+	}
+}
+
+// eachOffset calls fn with all that groups have committed.
+func eachOffset(p *Plan, fn func(group.Position)) {
+	read := func(_ uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+		for key, value := range records {
+			if offset, isOffset := group.ReadPosition(key, value); isOffset {
+				fn(offset)
+			}
+		}
+		return nil
+	}
+
+	for _, s := range p.Shards {
+		s.State.EachSlot(read)
+	}
+}
