@@ -49,7 +49,7 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	switch {
 	case p.dryRun:
 	case !promotion.OldFenced:
-		return errors.New("the old store has not taken the fence: give --old-store keys that may write, or see that the old brokers have store.copy.url")
+		return errors.New("the old store has not taken the fence: give --old-store the old brokers' store.url with keys that may write, or see that the old brokers have store.copy.url")
 	default:
 		promotion.Say("The old site is fenced. Its brokers read that in their store, so start them only while that responds.")
 	}

@@ -262,6 +262,10 @@ func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) e
 		return nil
 	}
 
+	if err := checkIsSite(ctx, p.Old, p.cluster); err != nil {
+		return err
+	}
+
 	newest, err := newestOwners(ctx, p.Old, p.cluster)
 	if err != nil || len(newest) == 0 || newest[0] == p.owner {
 		return err
@@ -271,6 +275,20 @@ func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) e
 		return err
 	}
 	return h.WriteOver(ctx, p.Old, p.cluster, newest[0])
+}
+
+// checkIsSite fails for a copy. Only brokers that have it as their store.copy.url read its handovers.
+func checkIsSite(ctx context.Context, store object.Store, cluster string) error {
+	newest, err := newestHead(ctx, store, cluster)
+	if newest == nil {
+		return err
+	}
+
+	copied, err := isCopy(ctx, store, newest)
+	if copied {
+		return fmt.Errorf("%s is a copy: expected the old brokers' store.url", store)
+	}
+	return err
 }
 
 // checkReplaces fails unless the cluster in the old store descends from a life that this site's history has replaced.

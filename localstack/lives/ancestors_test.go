@@ -134,3 +134,38 @@ func TestACancellationThatMissesTheOldStoreFails(t *testing.T) {
 		s.must(s.open(s.to.Store, old).Cancel(s.ctx))
 	})
 }
+
+func TestABackupDoesNotFollowASiteFromAnotherCopy(t *testing.T) {
+	for name, change := range changesOfStore {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+				stale, backup := s.duplicate(s.to), s.duplicate(s.to)
+				s.promote(stale)
+				s.must(s.round(restore.CopyOptions{From: stale.Store, To: backup.Store}))
+
+				for range 4 {
+					s.grow(1)
+				}
+				s.promoteUnheard()
+				s.expect(s.round(restore.CopyOptions{From: change(s, s.to).Store, To: backup.Store}), restore.ErrCopyRefused, "histories differ")
+
+				s.restoreIn(stale.Store, restore.Options{})
+				s.must(s.round(restore.CopyOptions{From: s.moved(stale).Store, To: backup.Store}))
+			})
+		})
+	}
+}
+
+func TestAnotherCopyDoesNotPassForTheOldSite(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		other := s.duplicate(s.to)
+		s.promoteUnheard()
+
+		p := s.open(s.to.Store, other.Store)
+		if s.must(p.Fence(s.ctx)); p.OldFenced {
+			s.failf("expected the old site not to count as fenced")
+		}
+	})
+}

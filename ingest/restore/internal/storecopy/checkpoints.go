@@ -36,8 +36,8 @@ type checkpoint struct {
 	*format.Cut // without its rows
 	body        []byte
 	shards      []metadata.ShardID
-	// restored is the number of the checkpoint with which its life of the cluster began.
-	restored uint64
+	// restored is how its life of the cluster began.
+	restored metadata.Restoration
 	// tables are the prefixes of those that outlive their topics' records.
 	tables []string
 	// manifests are those of its snapshots.
@@ -225,7 +225,7 @@ func (r *round) readCheckpoint(ctx context.Context, info object.Info) (*checkpoi
 	}
 
 	cut.Rows = nil
-	return &checkpoint{Cut: cut, body: body, shards: shards, restored: cluster.Restored.Cut, tables: tables}, nil
+	return &checkpoint{Cut: cut, body: body, shards: shards, restored: cluster.Restored, tables: tables}, nil
 }
 
 // copySnapshots copies those of the fresh checkpoints, and leaves out the older checkpoints that lack one.

@@ -110,9 +110,18 @@ func (h *Handover) decisionKey(cluster, owner string) string {
 
 // DecidedIn tells whether a store is the copy whose promotion has written h. Others may have been told of it.
 func (h *Handover) DecidedIn(ctx context.Context, store object.Store, cluster, owner string) (bool, error) {
-	_, err := store.Head(ctx, h.decisionKey(cluster, owner))
+	return exists(ctx, store, h.decisionKey(cluster, owner))
+}
+
+// exists is for an object whose presence decides something. A web server in the store's place has every key.
+func exists(ctx context.Context, store object.Store, key string) (bool, error) {
+	_, err := store.Head(ctx, key)
 	if errors.Is(err, object.ErrNotFound) {
 		return false, nil
+	}
+
+	if err == nil {
+		err = checkListed(ctx, store, key)
 	}
 	return err == nil, err
 }
@@ -189,7 +198,7 @@ func parseHandover(key string, body []byte) (*Handover, error) {
 }
 
 // checkListed fails unless a listing shows an object too. Otherwise something has responded in the store's place,
-// such as a proxy with a page of its own. That is an outage, and says nothing about a handover.
+// such as a proxy with a page of its own. That is an outage, and says nothing about the object.
 func checkListed(ctx context.Context, store object.Store, key string) error {
 	listed := false
 	err := store.List(ctx, key, "", func(i object.Info) bool {
@@ -199,7 +208,7 @@ func checkListed(ctx context.Context, store object.Store, key string) error {
 	if err != nil || listed {
 		return err
 	}
-	return object.NewError("get", key, object.ErrUnavailable, errors.New("the response is no handover, and the store lists no such object"))
+	return object.NewError("get", key, object.ErrUnavailable, errors.New("something has responded for an object that the store does not list"))
 }
 
 // UnreadableError tells of a handover that exists, and may say anything.

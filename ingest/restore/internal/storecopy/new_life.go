@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"thermocline/ingest/archive"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -13,7 +15,7 @@ import (
 // checkNewLifeHasAll refuses a source that was restored or promoted from an earlier state than the copy has.
 // The copy would go on with that history, and in time delete the records that only it has.
 func checkNewLifeHasAll(ctx context.Context, r *round) error {
-	if r.newest().restored <= r.last.Checkpoint {
+	if r.newest().restored.Cut <= r.last.Checkpoint {
 		return historiesDiffer(r)
 	}
 
@@ -23,10 +25,45 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 
-	if promoted != nil && promoted.Owner == r.last.Owner && r.last.goesBeyond(promoted) {
+	switch {
+	case promoted == nil || promoted.Owner != r.last.Owner:
+		return checkSameSite(ctx, r, promoted)
+	case r.last.goesBeyond(promoted):
 		return historiesDiffer(r)
 	}
 	return nil
+}
+
+// checkSameSite is for a source whose promotion, if any, has not replaced the copy's life. Only restores at one site may lie
+// between the two then. Sites that were promoted from two copies give the same Raft indexes to different records.
+func checkSameSite(ctx context.Context, r *round, promoted *Point) error {
+	cut, err := archive.ReadCut(ctx, r.o.To, r.cluster, r.last.Checkpoint)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", r.o.To, err)
+	}
+	copied, err := metadata.CutCluster(archive.Rows(cut))
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", r.o.To, err)
+	}
+
+	// Version 0.3.0 leaves the time of a promotion out.
+	here, there := copied.Restored.Promoted.At, r.newest().restored.Promoted.At
+	promotedSince := promoted != nil && promoted.Checkpoint >= copied.Restored.Cut
+	if here.Equal(there) && !promotedSince {
+		return nil
+	}
+
+	// A restore to a time before the promotion dates that anew.
+	same, err := archive.ReadHead(ctx, r.o.From, r.cluster, r.last.Checkpoint)
+	if err != nil && !lost(err) {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	if err == nil && same.Owner == r.last.Owner && !promotedSince {
+		return nil
+	}
+
+	return fmt.Errorf("the source %s is another site than the copy has, and was not promoted from a copy of that one, so their histories differ. "+
+		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
 }
 
 func historiesDiffer(r *round) error {

@@ -286,11 +286,7 @@ func Finished(ctx context.Context, store object.Store, cluster string, cuts []ar
 
 // Promoted tells whether a store has the object that ends the cluster's copier.
 func Promoted(ctx context.Context, store object.Store, cluster string) (bool, error) {
-	_, err := store.Head(ctx, PromotedKey(cluster))
-	if errors.Is(err, object.ErrNotFound) {
-		return false, nil
-	}
-	return err == nil, err
+	return exists(ctx, store, PromotedKey(cluster))
 }
 
 func writeState(ctx context.Context, store object.Store, cluster string, state *State) error {

@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -50,5 +51,19 @@ func TestACopierThatIsOvertakenNamesTheOther(t *testing.T) {
 
 		_, err = slow.Round(s.ctx)
 		s.expect(err, restore.ErrCopyRefused, "another `store copy`")
+	})
+}
+
+// catchAll says that it has every object, as a web server with a maintenance page does.
+type catchAll struct{ object.Store }
+
+func (catchAll) Head(_ context.Context, key string) (object.Info, error) {
+	return object.Info{Key: key, Size: 100}, nil
+}
+
+func TestAWebPageDoesNotPassForAPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.expect(s.round(restore.CopyOptions{To: catchAll{s.to.Store}}), object.ErrUnavailable, "does not list")
 	})
 }
