@@ -18,21 +18,16 @@ import (
 // Kafka Streams commits offset 300 of a repartition topic, and deletes what lies before. If its group returns at 76, it
 // never processes 76 to 299 again, although their results may be lost. Such records often go before their upload.
 func warnOfDeletedInput(p *Plan, o *Options) {
-	type place struct {
-		topic     string
-		partition int32
-	}
-
-	starts := map[place]int64{}
+	starts := map[namedPartition]int64{}
 	for key, v := range servedPartitions(p) {
 		if v.Config["retention.ms"] == "-1" || strings.HasSuffix(v.Topic, "-repartition") {
-			starts[place{v.Topic, key.Partition}] = v.LogStart
+			starts[namedPartition{v.Topic, key.Partition}] = v.LogStart
 		}
 	}
 
 	behind := map[string]group.Position{}
 	eachOffset(p, func(c group.Position) {
-		if c.Offset >= 0 && c.Offset < starts[place{c.Topic, c.Partition}] {
+		if c.Offset >= 0 && c.Offset < starts[namedPartition{c.Topic, c.Partition}] {
 			behind[c.Group] = c
 		}
 	})
@@ -41,7 +36,7 @@ func warnOfDeletedInput(p *Plan, o *Options) {
 		c := behind[name]
 		o.Say("WARNING: group %q returns to records that were deleted, such as %s/%d offsets %d to %d. Their results may be missing: "+
 			"have the application process its input again, for Kafka Streams with kafka-streams-application-reset",
-			name, c.Topic, c.Partition, c.Offset, starts[place{c.Topic, c.Partition}]-1)
+			name, c.Topic, c.Partition, c.Offset, starts[namedPartition{c.Topic, c.Partition}]-1)
 	}
 }
 

@@ -112,11 +112,14 @@ func (h *halves) whole(n name) bool {
 type slotTells struct {
 	ended   map[int64]group.Mention // by producer
 	pending map[name]bool
+	// read has the highest offset that any of the groups has in a partition.
+	read map[namedPartition]int64
 }
 
 func slotTold(records iter.Seq2[string, []byte]) *slotTells {
-	s := &slotTells{ended: map[int64]group.Mention{}, pending: map[name]bool{}}
+	s := &slotTells{ended: map[int64]group.Mention{}, pending: map[name]bool{}, read: map[namedPartition]int64{}}
 	for key, value := range records {
+		s.noteRead(key, value)
 		if m, ok := group.Mentions(key, value); ok && m.Ended > 0 {
 			s.ended[m.Producer] = m
 		} else if ok {
@@ -250,12 +253,14 @@ func (w *rewinding) compare(ctx context.Context, base *baseline) error {
 // transactions, and so have other slots be ahead.
 func (w *rewinding) rewind(ctx context.Context, cuts []archive.CutInfo) error {
 	for _, c := range cuts {
-		behind := w.behind()
-		if len(behind) == 0 {
-			return nil
+		tried := map[slotAt]bool{}
+		for behind := w.untried(tried); len(behind) > 0; behind = w.untried(tried) {
+			if err := w.backTo(ctx, c, behind); err != nil {
+				return err
+			}
 		}
-		if err := w.backTo(ctx, c, behind); err != nil {
-			return err
+		if len(tried) == 0 {
+			return nil
 		}
 	}
 	for s, slots := range w.behind() {
@@ -264,11 +269,26 @@ func (w *rewinding) rewind(ctx context.Context, cuts []archive.CutInfo) error {
 	return nil
 }
 
+// untried is behind without the slots in tried, to which it adds the others.
+func (w *rewinding) untried(tried map[slotAt]bool) map[*Shard][]uint32 {
+	list := map[*Shard][]uint32{}
+	for s, slots := range w.behind() {
+		for _, slot := range slots {
+			if at := (slotAt{s, slot}); !tried[at] {
+				tried[at] = true
+				list[s] = append(list[s], slot)
+			}
+		}
+	}
+	return list
+}
+
 // behind lists the slots that are ahead, by shard.
 func (w *rewinding) behind() map[*Shard][]uint32 {
 	list := map[*Shard][]uint32{}
+	rewritten := rewrittenFrom(w.p, w.h)
 	for at, s := range w.slots {
-		if s.ahead(w.h) {
+		if s.ahead(w.h) || s.hasProcessed(rewritten) {
 			list[at.shard] = append(list[at.shard], at.slot)
 		}
 	}

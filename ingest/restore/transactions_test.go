@@ -26,6 +26,9 @@ const inputs = "inputs"
 type known struct{}
 
 func (known) Topic(name string) (group.Topic, bool) {
+	if name == "outputs" {
+		return group.Topic{Name: name, ID: [16]byte{1}, Partitions: 2}, true
+	}
 	return group.Topic{Name: inputs, ID: [16]byte{200}, Partitions: 1}, name == inputs
 }
 func (k known) TopicByID(id [16]byte) (group.Topic, bool) { return k.Topic(inputs) }
@@ -44,6 +47,10 @@ type jobs struct {
 	all    map[int64]*job
 	now    int64
 	behind int64 // what timestamps are, in ms
+
+	slotShard, slotNumber uint32
+	// position is what a job commits.
+	position func(*job) (topic string, offset int64)
 }
 
 type job struct {
@@ -61,27 +68,33 @@ func newJobs(t *testing.T, seed uint64) *jobs {
 	f.write(f.topic(inputs, 200), 0, 500) // more than they come to
 	f.upload(1, true, false)
 	f.upload(2, true, false)
-	j.groups = group.New(group.OptionsOf(nil), known{})
-	j.groups.SetWall(j.now, j.now)
-	j.groups.SetRoom(1 << 30)
-	j.groups.Loaded(j.now)
+	j.groups, j.slotShard, j.slotNumber = newGroups(j.now), 1, 5
+	j.position = func(job *job) (string, int64) { return inputs, job.input }
 	for id := range int64(3) {
 		j.all[id+1] = &job{sequences: map[int32]int32{}, wrote: map[int64][]int32{}, input: 1}
 	}
 	return j
 }
 
-// ask calls the coordinator of groups, and keeps its records in shard 1.
+func newGroups(now int64) *group.Coordinator {
+	groups := group.New(group.OptionsOf(nil), known{})
+	groups.SetWall(now, now)
+	groups.SetRoom(1 << 30)
+	groups.Loaded(now)
+	return groups
+}
+
+// ask calls the coordinator of groups, and keeps its records in the slot's shard.
 func (j *jobs) ask(req kmsg.Request, number uint64) {
 	j.t.Helper()
 	answered := false
 	j.groups.Handle(j.now, group.Call{Request: req, Transaction: number, Reply: func(kmsg.Response) { answered = true }})
 	for _, w := range j.groups.Writes() {
-		c := &partition.CoordinatorWrite{Slot: 5, After: j.slot}
+		c := &partition.CoordinatorWrite{Slot: j.slotNumber, After: j.slot}
 		for _, r := range w.Records {
 			c.Records = append(c.Records, partition.CoordinatorRecord(r))
 		}
-		j.do(1, c)
+		j.do(j.slotShard, c)
 		j.slot++
 		j.groups.Written(w.Number)
 	}
@@ -110,7 +123,8 @@ func (j *jobs) step(id int64) {
 		}
 		req := kmsg.NewPtrTxnOffsetCommitRequest()
 		req.Group, req.ProducerID, req.Generation, req.Version = fmt.Sprintf("g%d", id), id, -1, 3
-		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: inputs, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: job.input, LeaderEpoch: -1}}}}
+		topic, offset := j.position(job)
+		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: topic, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}}}}
 		j.ask(req, job.number)
 	default:
 		number, parts, commit := job.number, job.parts, j.r.IntN(5) > 0
