@@ -64,9 +64,11 @@ type subject struct {
 
 type meaning struct {
 	sum, guid uuid.UUID
-	// definition is nil while no version has the id.
+	// definition is nil once the last version with the id was deleted permanently.
 	definition *Definition
 	places     []Place
+	// vacated are the subjects in which another id has taken its version. Their readers may read it.
+	vacated []string
 }
 
 // NewState returns an empty registry.
@@ -159,9 +161,7 @@ func position(versions []Version, number int32) (int, bool) {
 }
 
 func (s *State) add(at Place, d *Definition) {
-	if _, there := position(s.subjects[at.Subject].versions, at.Version); there { // the entry that purged it is lost
-		s.remove(Change{Op: opPurge, Subject: at.Subject, Versions: []int32{at.Version}})
-	}
+	s.vacate(at)
 
 	m, used := s.ids[d.ID]
 	if !used {
@@ -198,6 +198,25 @@ func (s *State) add(at Place, d *Definition) {
 	}
 	versions = slices.Insert(versions, i, Version{Place: at, Definition: m.definition})
 	s.subjects[at.Subject] = subject{versions: versions, revision: s.number}
+}
+
+// vacate frees a version that is taken. Either the entry that purged it is lost, or its own entry was lost for a
+// while and is back. Records may have its id, so that keeps its schema.
+func (s *State) vacate(at Place) {
+	versions := s.subjects[at.Subject].versions
+	i, taken := position(versions, at.Version)
+	if !taken {
+		return
+	}
+
+	id := versions[i].ID
+	m := s.ids[id]
+	m.places = slices.DeleteFunc(m.places, func(p Place) bool { return p == at })
+	m.vacated = append(m.vacated, at.Subject)
+	s.ids[id] = m
+	s.bytes -= versionBytes
+
+	s.subjects[at.Subject] = subject{versions: slices.Concat(versions[:i], versions[i+1:]), revision: s.number}
 }
 
 func (s *State) remove(c Change) {
@@ -341,6 +360,9 @@ func (s *State) Visible(id int32, mayRead func(subject string) bool) bool {
 			continue
 		}
 		seen[pending[0]] = true
+		if slices.ContainsFunc(s.ids[pending[0]].vacated, mayRead) {
+			return true
+		}
 		for _, at := range s.ids[pending[0]].places {
 			if mayRead(at.Subject) {
 				return true
