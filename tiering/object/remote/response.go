@@ -19,7 +19,7 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		found = "HTTP 404 without an error code of S3, as a proxy gives it whose store is down"
 	case status/100 != 2:
 		return nil
-	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !readsObject(r) && !mislabeled(resp):
+	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !mislabeled(resp):
 		found = "a web page"
 	case r.URL.Query().Has("list-type") && resp.ContentLength == 0:
 		found = "a listing without a body"
@@ -34,15 +34,9 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 	return fmt.Errorf("expected a response of the object store, found %s: check that store.url names the S3 API, and that no proxy or login page answers in its place", found)
 }
 
-// readsObject tells a request whose response has the object's own type, which a tool that copied the
-// bucket may have guessed. What is read has checksums of its own.
-func readsObject(r *http.Request) bool {
-	query := r.URL.Query()
-	return r.Method == http.MethodHead || r.Method == http.MethodGet && !query.Has("list-type") && !query.Has("uploads") && !query.Has("versions")
-}
-
 // mislabeled tells a store's response that only has the type of a web page. Google Cloud Storage
 // and OpenStack Swift give that type to responses without a body, such as the one to an upload.
+// An object can have it too, if a tool that copied the bucket has guessed.
 func mislabeled(resp *http.Response) bool {
 	h := resp.Header
 	return resp.StatusCode == http.StatusNoContent || resp.ContentLength == 0 && h.Get("ETag") != "" ||

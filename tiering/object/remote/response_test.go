@@ -21,6 +21,9 @@ func TestStoresThatLabelResponsesAsWebPages(t *testing.T) {
 		{"a new bucket", http.MethodPut, "X-Amz-Request-Id", 200, 0, true},
 		{"a begun upload", http.MethodPost, "X-GUploader-UploadID", 200, 300, true},
 		{"a web server's file", http.MethodPut, "ETag", 200, 300, false},
+		{"an object with a guessed type", http.MethodGet, "X-Amz-Request-Id", 200, 300, true},
+		{"a page for an object", http.MethodGet, "ETag", 206, 300, false},
+		{"the head of a page", http.MethodHead, "ETag", 200, 300, false},
 		{"an empty page", http.MethodPut, "Server", 200, 0, false},
 	} {
 		resp := &http.Response{StatusCode: c.status, ContentLength: c.length, Header: http.Header{}}
