@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/wal/batch"
 )
@@ -35,11 +36,43 @@ func (c config) limit(name string) int64 {
 func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) {
 	kept := m.firstKept(ctx, s)
 
+	readers := map[*pair]map[string]int64{}
 	for _, g := range groups {
 		for _, p := range slices.Concat(g.positions, g.onlyHere) {
-			first := kept[p.pair.to.topic][p.pair.to.partition] // Its offset is 0 if nothing expires
-			s.add(m.checkUnread(ctx, p.pair, p.next(), first), "group %q in %v", g.name, p.pair)
+			if readers[p.pair] == nil {
+				readers[p.pair] = map[string]int64{}
+			}
+			readers[p.pair][g.name] = p.next()
 		}
+	}
+
+	var checks errgroup.Group
+	checks.SetLimit(stepsAtOnce)
+	for p, positions := range readers {
+		checks.Go(func() error {
+			first := kept[p.to.topic][p.to.partition] // Its offset is 0 if nothing expires
+			m.checkPositions(ctx, s, p, positions, first)
+			return nil
+		})
+	}
+	_ = checks.Wait() // The survey has their errors.
+}
+
+// checkPositions checks all groups of a partition. Where that takes reading their backlogs, the longest mostly answers for all.
+func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positions map[string]int64, first kadm.ListedOffset) {
+	if len(positions) > 1 && (p.compacted || p.retentionBytes != noLimit) {
+		// As under compaction, no young batch may vouch for those behind it: another group has read it.
+		strict := *p
+		strict.compacted = true
+
+		lowest := slices.Min(slices.Collect(maps.Values(positions)))
+		if m.checkUnread(ctx, &strict, lowest, first) == nil {
+			return
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(positions)) {
+		s.add(m.checkUnread(ctx, p, positions[name], first), "group %q in %v", name, p)
 	}
 }
 
