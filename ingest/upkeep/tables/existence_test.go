@@ -32,3 +32,15 @@ func TestALostTableIsDamagedUntilItIsRemoved(t *testing.T) {
 		})
 	}
 }
+
+func TestATableThatBeginsAnewIsRecordedAgain(t *testing.T) {
+	p := newUpserts(t)
+	for range 2 {
+		p.commitRecord("ann", "1")
+		_, err := p.store.Head(t.Context(), existenceKey(p.Bucket, p.Prefix(p.topic)))
+		must(t, err)
+
+		_, err = p.deleteWhere(t.Context(), "", func(string) bool { return true })
+		must(t, err)
+	}
+}

@@ -158,6 +158,10 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		return commitEvery, err
 	}
 
+	if c.known == 0 { // It begins anew.
+		p.existenceRecorded = false
+	}
+
 	bounds = w.log.Look(ctx, t, c.offsets.Next)
 	unread, err := c.catchUp(ctx, t, &p.spreading, bounds)
 	if err != nil {
