@@ -185,16 +185,19 @@ func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.D
 	why := errors.New("it has written no checkpoint")
 
 	for sleep.For(ctx, closedPoll) {
+		// What is read next tells of this moment, however long the reading takes.
+		waited := time.Since(began)
+
 		if newest, err := newestHead(ctx, p.Old, p.cluster); err != nil {
 			why = err
 		} else if newest != nil && newest.Number != seen {
-			plan, err := Look(ctx, Options{Store: p.Old, closedFor: token})
+			plan, err := Read(ctx, Options{Store: p.Old}, 0)
 			if why = err; err == nil {
-				seen, why, heard = newest.Number, plan.notClosed, closedShards(plan, token) > 0
+				seen, why, heard = newest.Number, checkClosed(plan, token), closedShards(plan, token) > 0
 			}
 		}
 
-		switch waited := time.Since(began); {
+		switch {
 		case why == nil, errors.Is(why, errTelling):
 			return why
 		case !heard && waited > min(within, hearsWithin):

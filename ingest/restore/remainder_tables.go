@@ -8,7 +8,6 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
-	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 )
 
@@ -26,17 +25,16 @@ type keptTable struct {
 }
 
 // keptTables returns those of a plan, in the order of its topics.
-func keptTables(ctx context.Context, store object.Store, plan *Plan) (list []keptTable, _ error) {
+func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTable, error) {
 	states := map[metadata.ShardID]*partition.Set{}
 	for _, s := range plan.Shards {
 		states[metadata.ShardID(s.ID)] = s.State
 	}
 
-	for _, topic := range plan.Topics {
-		if !settings.TableOf(topic.Config).Outlives() {
-			continue
-		}
+	topics := outlivingTopics(plan)
+	list := make([]keptTable, len(topics))
 
+	err := eachTopic(ctx, topics, func(ctx context.Context, i int, topic *metadata.Topic) error {
 		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), trimmed: tables.Trimmed(topic)}
 		for n, id := range topic.Shards {
 			if state := states[id]; state != nil {
@@ -52,11 +50,13 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) (list []kep
 		case tables.Damaged(err):
 			t.damage = err
 		case !errors.Is(err, tables.ErrNoTable):
-			return nil, fmt.Errorf("%s: the table of %s: %w", store, topic.Name, err)
+			return fmt.Errorf("%s: %w", store, err)
 		}
-		list = append(list, t)
-	}
-	return list, nil
+
+		list[i] = t
+		return nil
+	})
+	return list, err
 }
 
 // reaches tells whether the table goes as far as a partition's log start. Otherwise offsets lie in neither.

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
@@ -21,11 +24,7 @@ func tableEnds(p *Plan) map[*metadata.Topic][]int64 {
 	}
 
 	all := map[*metadata.Topic][]int64{}
-	for _, t := range p.Topics {
-		if !settings.TableOf(t.Config).Outlives() {
-			continue
-		}
-
+	for _, t := range outlivingTopics(p) {
 		all[t] = make([]int64, len(t.Shards))
 		for n, id := range t.Shards {
 			if state := shards[id]; state != nil {
@@ -58,27 +57,48 @@ func sharedEnd(p *Plan, state *partition.Set, k partition.Key) int64 {
 // missing has lost nothing while its topic has all records.
 func checkTables(ctx context.Context, p *Plan, o *Options) error {
 	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
-	for _, t := range p.Topics {
-		if !settings.TableOf(t.Config).Outlives() {
-			continue
-		}
+	topics := outlivingTopics(p)
+	reasons := make([]string, len(topics))
 
-		var reason string
+	err := eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
 		switch err := checkTable(ctx, bucket, t, p.Copy); {
 		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t):
 		case errors.Is(err, tables.ErrNoTable):
-			reason = "its table is missing, with any rows that only that had"
+			reasons[i] = "its table is missing, with any rows that only that had"
 		case tables.Damaged(err):
-			reason = fmt.Sprint("its table lacks rows: ", err)
-		case err != nil:
-			return fmt.Errorf("the table of %s: %w", t.Name, err)
+			reasons[i] = fmt.Sprint("its table lacks rows: ", err)
+		default:
+			return err
 		}
+		return nil
+	})
 
+	for i, reason := range reasons {
 		if reason != "" {
-			p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: anyPartition, Reason: reason})
+			p.Gaps = append(p.Gaps, Gap{Topic: topics[i].Name, Partition: anyPartition, Reason: reason})
 		}
 	}
-	return nil
+	return err
+}
+
+func outlivingTopics(p *Plan) []*metadata.Topic {
+	return slices.DeleteFunc(slices.Clone(p.Topics), func(t *metadata.Topic) bool { return !settings.TableOf(t.Config).Outlives() })
+}
+
+// eachTopic works on the tables of several topics at the same time. Clients wait for that in a planned promotion.
+func eachTopic(ctx context.Context, topics []*metadata.Topic, fn func(ctx context.Context, i int, t *metadata.Topic) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(opens)
+
+	for i, t := range topics {
+		g.Go(func() error {
+			if err := fn(ctx, i, t); err != nil {
+				return fmt.Errorf("the table of %s: %w", t.Name, err)
+			}
+			return nil
+		})
+	}
+	return g.Wait()
 }
 
 // checkTable also fails if a copy has only an older version than its point has recorded. point may be nil.
@@ -116,11 +136,13 @@ func tellTables(ctx context.Context, p *Plan, o *Options, ends map[*metadata.Top
 	}
 
 	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
-	for t := range ends {
-		restored.Ends, restored.Deletions = ends[t], settings.DeletionsOf(t.Config)
-		if err := bucket.NoteRestore(ctx, t, p.next, restored); err != nil {
-			return fmt.Errorf("the table of %s: %w", t.Name, err)
-		}
+	err = eachTopic(ctx, outlivingTopics(p), func(ctx context.Context, _ int, t *metadata.Topic) error {
+		note := restored
+		note.Ends, note.Deletions = ends[t], settings.DeletionsOf(t.Config)
+		return bucket.NoteRestore(ctx, t, p.next, note)
+	})
+	if err != nil {
+		return err
 	}
 	return tables.NoteSwitchedOff(ctx, bucket, p.Topics, p.next)
 }

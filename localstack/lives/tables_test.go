@@ -3,6 +3,7 @@ package lives
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"slices"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 )
 
 // tableLog gives the tables' writer the records of the cluster that runs.
@@ -119,6 +121,29 @@ func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
 
 		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
 			s.failf("expected nothing to repair, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
+// The time is simulated.
+func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
+	inScene(t, func(s scene) {
+		const count, latency = 160, 100 * time.Millisecond
+		for n := range count {
+			s.createWith(fmt.Sprint("rows", n), map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"})
+		}
+		s.checkpoint()
+		s.stop()
+
+		distant := faulty.New(s.bucket.Store, 1)
+		distant.SetLink(faulty.Link{FirstByte: latency})
+
+		began := time.Now()
+		s.must(s.round(restore.CopyOptions{From: distant}))
+		s.plan(distant)
+
+		if took := time.Since(began); took > 2*count*latency {
+			s.failf("expected less than two requests' time for each table, found %v", took)
 		}
 	})
 }

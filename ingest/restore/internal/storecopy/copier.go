@@ -19,8 +19,8 @@ const (
 	DefaultParallel = 16
 )
 
-// attemptsMax bounds how often a round goes on with a newer checkpoint.
-const attemptsMax = 100
+// attemptsMax bounds how often a round goes on with a newer checkpoint. It says so after attemptsQuiet.
+const attemptsMax, attemptsQuiet = 100, 3
 
 var (
 	// ErrRefused is wrapped by the errors that no later round overcomes.
@@ -59,6 +59,8 @@ type Options struct {
 type Copier struct {
 	o        Options
 	transfer *transfer
+	// tableFiles has an element for each file that is being copied, of all tables together.
+	tableFiles chan struct{}
 
 	// The rest is what the stores have said. It is read again after a round has failed.
 	cluster string
@@ -88,7 +90,7 @@ func New(o Options) *Copier {
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
-	return &Copier{o: o, transfer: newTransfer(o), sweeper: sweeper{heads: map[uint64]*format.Cut{}}}
+	return &Copier{o: o, transfer: newTransfer(o), tableFiles: make(chan struct{}, max(o.Parallel, 1)), sweeper: sweeper{heads: map[uint64]*format.Cut{}}}
 }
 
 // Round copies all that the source has now, and returns how far the copy is then. After an error the
@@ -108,6 +110,9 @@ func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
 	for left := attemptsMax; ; left-- {
 		news, err = c.attempt(ctx, busy)
 		if errors.Is(err, errOutdated) && left > 0 {
+			if left == attemptsMax-attemptsQuiet {
+				c.o.Say("%v, so the round begins again. If that lasts, raise --parallel", err)
+			}
 			continue
 		}
 		if errors.Is(err, object.ErrFull) && !c.o.Promoting {

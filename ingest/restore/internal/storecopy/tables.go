@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,16 +35,21 @@ func readTables(ctx context.Context, r *round) error {
 	}
 
 	source := tables.Bucket{Store: r.o.From, Cluster: r.cluster}
-	for _, prefix := range r.newest().tables {
-		backup, err := tables.BackupFrom(ctx, source, prefix, recordedVersion(r, prefix), r.copiedTables[prefix])
-		if err := r.accept(r.tableError(prefix, err)); err != nil {
-			return err
-		}
-		if backup != nil {
-			r.tables = append(r.tables, backup)
-		}
+	found := make([]*tables.Backup, len(r.newest().tables))
+
+	// The round begins again if the source writes a checkpoint meanwhile.
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(r.o.Parallel)
+	for i, prefix := range r.newest().tables {
+		g.Go(func() (err error) {
+			found[i], err = tables.BackupFrom(ctx, source, prefix, recordedVersion(r, prefix), r.copiedTables[prefix])
+			return r.accept(r.tableError(prefix, err))
+		})
 	}
-	return nil
+
+	err := g.Wait()
+	r.tables = slices.DeleteFunc(found, func(b *tables.Backup) bool { return b == nil })
+	return err
 }
 
 // recordedVersion is the one that the copy has of a table, from the same life of the cluster, or 0.
@@ -73,16 +79,24 @@ func copyTables(ctx context.Context, r *round) error {
 		copied[prefix] = r.copiedTables[prefix]
 	}
 
+	var mu sync.Mutex
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(r.o.Parallel)
 	for _, backup := range r.tables {
-		err := putTable(ctx, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
-		if errors.Is(err, ErrLoss) {
-			err = explainTable(ctx, r, backup, err)
-		} else if err == nil {
+		g.Go(func() error {
+			err := putTable(ctx, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
+			if errors.Is(err, ErrLoss) {
+				return explainTable(ctx, r, backup, err)
+			}
+
+			mu.Lock()
+			defer mu.Unlock()
 			copied[backup.Prefix()] = backup
-		}
-		if err != nil {
 			return err
-		}
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
 	}
 
 	r.copiedTables, r.next.Tables = copied, map[string]int64{}
@@ -99,11 +113,14 @@ func copyTables(ctx context.Context, r *round) error {
 // putTable copies what an earlier backup lacks. It writes the metadata file last, if guard allows, so each version in the copy is whole.
 func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, guard func(context.Context) error) error {
 	g, within := errgroup.WithContext(ctx)
-	g.SetLimit(r.o.Parallel)
 
 	err := backup.Each(within, earlier, func(o iceberg.Object) error {
 		r.transfer.expect(o.Size)
-		g.Go(func() error { return r.accept(r.transfer.ensure(within, tableItem(backup, o))) })
+		r.tableFiles <- struct{}{}
+		g.Go(func() error {
+			defer func() { <-r.tableFiles }()
+			return r.accept(r.transfer.ensure(within, tableItem(backup, o)))
+		})
 		return within.Err()
 	})
 	if err := cmp.Or(g.Wait(), r.tableError(backup.Prefix(), err)); err != nil {
