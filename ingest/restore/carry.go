@@ -60,6 +60,9 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 			partition.StoredOf(s.State).AllowSequenceGaps()
 		}
 	}
+	if err := prepareCopy(ctx, p, o.Store); err != nil {
+		return err
+	}
 	lowered, err := lowerEnds(ctx, &o, p)
 	if err != nil {
 		return err
@@ -107,9 +110,6 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 		}
 	}
 	if err := tellTables(ctx, p, &o, ends); err != nil {
-		return err
-	}
-	if err := reserveLostSchemas(ctx, p, o.Store); err != nil {
 		return err
 	}
 	if err := p.mark(ctx, &o); err != nil {

@@ -3,7 +3,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -24,6 +23,8 @@ var (
 	ErrNotReplaced = errors.New("it was not promoted in the place of that cluster")
 	// ErrLeftBehind refuses to discard records that only a replaced site has.
 	ErrLeftBehind = errors.New("the destination's site may have records that the promoted site lacks")
+
+	errDamagedEnds = errors.New("without it nothing says what only the old site has: put it back from a copy of the promoted site, or keep the old store and copy to an empty place")
 )
 
 // Ends says how far a promoted site has the records of the life that it has replaced.
@@ -164,6 +165,11 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 		return nil, nil, notReplaced
 	}
 
+	// Those in a copy count once it is promoted.
+	if copied, err := isCopy(ctx, promoted, present); copied || err != nil {
+		return nil, nil, cmp.Or(err, notReplaced)
+	}
+
 	// The site may have been restored since it was replaced.
 	all, err := replacedLives(ctx, replaced, cluster)
 	if err != nil {
@@ -183,20 +189,16 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 }
 
 func loadEnds(ctx context.Context, store object.Store, key string) (*Ends, error) {
-	info, err := store.Head(ctx, key)
-	if err != nil {
-		return nil, err
+	ends := &Ends{}
+	err := storecopy.ReadEnds(ctx, store, key, ends)
+	if err == nil && ends.V != endsVersion {
+		err = fmt.Errorf("%s: expected version %d, found %d: %w", key, endsVersion, ends.V, format.ErrCorrupt)
 	}
 
-	body := make([]byte, info.Size)
-	if err := readFull(ctx, store, key, 0, body); err != nil {
-		return nil, err
+	if damaged(err) && !errors.Is(err, object.ErrNotFound) {
+		return nil, fmt.Errorf("%w; %w", err, errDamagedEnds)
 	}
-	ends := &Ends{}
-	if err := json.Unmarshal(body, ends); err != nil || ends.V != endsVersion {
-		return nil, fmt.Errorf("%s: expected JSON of version %d, found %.40q: %w", key, endsVersion, body, format.ErrCorrupt)
-	}
-	return ends, nil
+	return ends, err
 }
 
 // LeftBehind is what a replaced site has of a partition, and the promoted one lacks.
@@ -262,6 +264,9 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 // discard is set, it fails with ErrLeftBehind if that may lose records or a Remainder, and returns what Ends.LeftBehind does.
 func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind, complete bool, _ error) {
 	last, ends, err := readEnds(ctx, o.From, o.To)
+	if errors.Is(err, errDamagedEnds) {
+		return nil, false, err
+	}
 	if err != nil {
 		return nil, false, errors.Join(ErrNotReplaced, err) // or nobody can tell
 	}

@@ -111,7 +111,7 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 func promotedFrom(ctx context.Context, store object.Store, cluster, owner string) (string, error) {
 	state, err := storecopy.ReadState(ctx, store, cluster)
 	if errors.Is(err, object.ErrNotFound) {
-		return lastReplaced(ctx, store, cluster)
+		return storecopy.LastReplaced(ctx, store, cluster)
 	}
 	if err != nil {
 		return "", err
@@ -122,30 +122,6 @@ func promotedFrom(ctx context.Context, store object.Store, cluster, owner string
 		return "", err
 	}
 	return cmp.Or(point.Owner, storecopy.FirstOwner), err
-}
-
-// lastReplaced is promotedFrom for a store that has moved. That has its handovers, but not its state as a copy.
-func lastReplaced(ctx context.Context, store object.Store, cluster string) (owner string, _ error) {
-	replaced, err := storecopy.ReplacedOwners(ctx, store, cluster)
-	if err != nil {
-		return "", err
-	}
-
-	last := &storecopy.Handover{}
-	for _, one := range replaced {
-		h, err := storecopy.ReadHandover(ctx, store, cluster, one)
-		if err != nil {
-			return "", err
-		}
-		if h.Final() && h.At.After(last.At) {
-			last, owner = h, one
-		}
-	}
-
-	if last.Stage != storecopy.Replaced { // The store has become a copy since.
-		return "", nil
-	}
-	return owner, nil
 }
 
 // ancestor is a life that a cluster descends from, by at least so many restores and promotions.
@@ -272,6 +248,12 @@ func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) e
 	}
 
 	if err := p.checkReplaces(ctx, newest); err != nil {
+		return err
+	}
+
+	// Its shards may have closed for an earlier one, whose token proves that they have uploaded everything.
+	there, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, newest[0])
+	if there.Final() || err != nil && !damaged(err) {
 		return err
 	}
 	return h.WriteOver(ctx, p.Old, p.cluster, newest[0])

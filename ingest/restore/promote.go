@@ -11,6 +11,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
+	"thermocline/wal/sleep"
 )
 
 const (
@@ -83,7 +84,7 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 	state, err := storecopy.ReadState(ctx, p.Copy, p.cluster)
 	if errors.Is(err, object.ErrNotFound) && p.Old != nil {
 		// A promoted store that has moved has left the copy's state behind.
-		if owner, err := lastReplaced(ctx, p.Copy, p.cluster); owner != "" || err != nil {
+		if owner, err := storecopy.LastReplaced(ctx, p.Copy, p.cluster); owner != "" || err != nil {
 			p.owner, p.done = owner, err == nil
 			return p.done, err
 		}
@@ -210,6 +211,18 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	return partitions, carry(ctx, plan, Options{Store: p.Copy, Say: p.Say}, nil)
 }
 
+// prepareCopy does nothing once a cluster has used the store, since the copier's point no longer describes that.
+func prepareCopy(ctx context.Context, p *Plan, store object.Store) error {
+	if p.Copy == nil || p.Copy.Owner != p.newest.Owner {
+		return nil
+	}
+
+	if err := storecopy.DropStaleEnds(ctx, store, p.Cluster, p.Copy); err != nil {
+		return err
+	}
+	return reserveLostSchemas(ctx, p, store)
+}
+
 // warnOfLostCheckpoint names the newest one if the copy has lost it. No gap shows that.
 func (p *Promotion) warnOfLostCheckpoint(plan *Plan) {
 	if p.whole != nil && plan.Cut.Number < p.whole.Checkpoint {
@@ -296,7 +309,7 @@ func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage sto
 var (
 	errCancelled   = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
 	errStaysClosed = errors.New("the promotion is cancelled, but the old site refuses writes unless it has store.copy.url: " +
-		"run `thermocline promote --cancel` with --old-store once that store is back")
+		"run `thermocline promote --cancel` with an --old-store that responds, and keys that may write")
 	errDecided = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
 )
 
@@ -356,9 +369,24 @@ func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
 		return err
 	}
 
-	// Keys that may not write have not closed the site either.
-	if p.untold != nil && !errors.Is(p.untold, object.ErrDenied) {
+	if p.untold != nil && !p.awaitOpened(ctx) {
 		return fmt.Errorf("%w: %w", errStaysClosed, p.untold)
 	}
 	return nil
+}
+
+// awaitOpened tells whether the old store is seen without a request to close. Brokers with store.copy.url write the cancellation there themselves.
+func (p *Promotion) awaitOpened(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, 4*storecopy.FenceEvery)
+	defer cancel()
+
+	for {
+		h, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
+		if err == nil && !h.Closes() && p.checkOld(ctx) == nil {
+			return true
+		}
+		if !sleep.For(ctx, closedPoll) {
+			return false
+		}
+	}
 }

@@ -26,8 +26,7 @@ func checkSchemas(ctx context.Context, p *Plan, store object.Store) error {
 // reserveLostSchemas keeps the new life from taking the numbers of the last entries, if a copy has lost those.
 // Brokers pass over the placeholder as over any damaged entry, and the lost one can take its place later.
 func reserveLostSchemas(ctx context.Context, p *Plan, store object.Store) error {
-	// Once a cluster has used the store, the point no longer says where the log ends.
-	if p.Copy == nil || p.Copy.Schemas == 0 || p.Copy.Owner != p.newest.Owner {
+	if p.Copy.Schemas == 0 {
 		return nil
 	}
 

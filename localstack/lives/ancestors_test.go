@@ -1,11 +1,15 @@
 package lives
 
 import (
+	"bytes"
 	"errors"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 )
@@ -167,5 +171,92 @@ func TestAnotherCopyDoesNotPassForTheOldSite(t *testing.T) {
 		if s.must(p.Fence(s.ctx)); p.OldFenced {
 			s.failf("expected the old site not to count as fenced")
 		}
+	})
+}
+
+func TestACancellationWithReadOnlyKeysFailsWhileTheOldSiteIsClosed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		// The keys lose their right after the request to close.
+		var puts atomic.Int64
+		old := faulty.New(s.bucket.Store, 1)
+		old.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && puts.Add(1) > 1 {
+				return object.NewError("put", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		_, _, err := s.open(s.to.Store, old).Planned(s.ctx, time.Second)
+		s.expect(err, object.ErrDenied, "the old site refuses writes")
+
+		s.must(s.open(s.to.Store, s.bucket.Store).Cancel(s.ctx))
+		s.must(s.open(s.to.Store, old).Cancel(s.ctx))
+	})
+}
+
+func TestACopyDoesNotFollowWhereNothingSaysHowFarThePromotedOneWas(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second := s.duplicate(s.to)
+		s.promote(s.to)
+
+		// Version 0.3.0 records no point.
+		s.to.write(clusterID+"/handovers/first.ends", []byte(`{"v":1,"topics":{}}`))
+		s.expect(s.round(restore.CopyOptions{From: s.moved(s.to).Store, To: second.Store}), restore.ErrCopyRefused, "nothing says how far")
+		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: second.Store}))
+	})
+}
+
+func TestEndsThatAnOlderCopierHasKeptAreNotBelieved(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		next := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: next.Store}))
+
+		_, err := restore.ReadEnds(s.ctx, next.Store, s.bucket.Store)
+		s.expect(err, restore.ErrNotReplaced, "")
+
+		// Version 0.3.0 writes the state without this field.
+		key := restore.CopyStateKey(clusterID)
+		next.write(key, bytes.ReplaceAll(next.read(key), []byte("recent_ms"), []byte("unknown")))
+		s.promote(next)
+
+		_, err = restore.ReadEnds(s.ctx, next.Store, s.bucket.Store)
+		s.expect(err, restore.ErrNotReplaced, "")
+	})
+}
+
+func TestALaterSiteLeavesAFinalHandoverAlone(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+		latest := s.successor(s.to)
+		s.fences(latest, s.bucket)
+
+		_, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: latest.Store, To: s.bucket.Store, Say: (&output{}).say}, false)
+		s.must(err)
+	})
+}
+
+func TestAMovedSiteFencesWithoutItsHandover(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		moved := s.moved(s.to)
+		moved.take(clusterID + "/handovers/first")
+
+		if !s.fences(moved, s.bucket) {
+			s.failf("expected the first site to be fenced")
+		}
+	})
+}
+
+func TestGoingBackNamesDamagedEnds(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		s.to.write(clusterID+"/handovers/first.ends", []byte("{"))
+		s.expectRefusal(true, format.ErrCorrupt, "put it back from a copy")
 	})
 }

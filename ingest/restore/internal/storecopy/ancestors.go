@@ -3,8 +3,14 @@ package storecopy
 import (
 	"cmp"
 	"context"
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
 	"strings"
 
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -31,6 +37,48 @@ func ReplacedOwners(ctx context.Context, store object.Store, cluster string) (ow
 	return owners, nil
 }
 
+// LastReplaced returns the life that a store's own last promotion has replaced, or "". A move takes that decision along, and a copy does not.
+func LastReplaced(ctx context.Context, store object.Store, cluster string) (last string, _ error) {
+	replaced, err := ReplacedOwners(ctx, store, cluster)
+	if err != nil || len(replaced) == 0 {
+		return "", err
+	}
+
+	var lastToken uint64
+	for info, err := range listing(ctx, store, HandoversPrefix(cluster)) {
+		if err != nil {
+			return "", err
+		}
+
+		owner, suffix, _ := strings.Cut(path.Base(info.Key), ".")
+		token, notDecision := strconv.ParseUint(suffix, 10, 64)
+		if notDecision == nil && token > lastToken && slices.Contains(replaced, owner) {
+			last, lastToken = owner, token
+		}
+	}
+	return last, nil
+}
+
+// ReadEnds decodes a record.
+func ReadEnds(ctx context.Context, store object.Store, key string, into any) error {
+	const bytesMax = 128 << 20 // It is enough for millions of partitions.
+
+	info, err := store.Head(ctx, key)
+	if err != nil {
+		return err
+	}
+	if info.Size == 0 || info.Size > bytesMax {
+		return fmt.Errorf("%s: expected 1 to %d bytes, found %d: %w", key, bytesMax, info.Size, format.ErrCorrupt)
+	}
+
+	body := make([]byte, info.Size)
+	n, err := store.GetRange(ctx, key, 0, body)
+	if err == nil && json.Unmarshal(body[:n], into) != nil {
+		return fmt.Errorf("%s: expected JSON, found %.40q: %w", key, body[:n], format.ErrCorrupt)
+	}
+	return err
+}
+
 // commitWithEnds commits a round. The records hold for one life of the source, since a restore lowers them.
 // So the copy has none while it goes from one life to the next.
 func commitWithEnds(ctx context.Context, r *round, opened bool) error {
@@ -48,32 +96,41 @@ func commitWithEnds(ctx context.Context, r *round, opened bool) error {
 }
 
 func removeEnds(ctx context.Context, r *round) error {
-	owners, err := ReplacedOwners(ctx, r.o.To, r.cluster)
+	keys, err := earlierEnds(ctx, r.o.To, r.cluster, r.next.Owner)
 	if err != nil {
 		return err
-	}
-
-	var keys []string
-	for _, owner := range owners {
-		keys = append(keys, EndsKey(r.cluster, owner))
 	}
 	return r.removeOwn(ctx, keys)
 }
 
 func copyEnds(ctx context.Context, r *round) error {
-	owners, err := ReplacedOwners(ctx, r.o.From, r.cluster)
-	if err != nil {
+	keys, err := earlierEnds(ctx, r.o.From, r.cluster, r.next.Owner)
+	if err == nil {
+		_, err = CopyObjects(ctx, r.o.From, r.o.To, keys)
+	}
+	return err
+}
+
+// DropStaleEnds comes before a copy is promoted. A copier of 0.3.0 has not kept the records up to date.
+func DropStaleEnds(ctx context.Context, store object.Store, cluster string, point *Point) error {
+	if point.RecentMilli != 0 {
+		return nil
+	}
+
+	keys, err := earlierEnds(ctx, store, cluster, point.Owner)
+	if err != nil || len(keys) == 0 {
 		return err
 	}
+	return remove(ctx, store, keys)
+}
 
-	// The source may be a copy whose promotion has not ended.
-	var keys []string
+// earlierEnds returns the keys of a store's records. One for its present owner is of a promotion that has not ended.
+func earlierEnds(ctx context.Context, store object.Store, cluster, present string) (keys []string, _ error) {
+	owners, err := ReplacedOwners(ctx, store, cluster)
 	for _, owner := range owners {
-		if owner != cmp.Or(r.next.Owner, FirstOwner) {
-			keys = append(keys, EndsKey(r.cluster, owner))
+		if owner != cmp.Or(present, FirstOwner) {
+			keys = append(keys, EndsKey(cluster, owner))
 		}
 	}
-
-	_, err = CopyObjects(ctx, r.o.From, r.o.To, keys)
-	return err
+	return keys, err
 }

@@ -2,13 +2,11 @@ package storecopy
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
-	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -21,7 +19,7 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 
 	// The source may have been another copy of the same life, which has come less far between two checkpoints.
 	promoted, err := foundedFrom(ctx, r)
-	if err != nil && !errors.Is(err, object.ErrNotFound) {
+	if err != nil {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 
@@ -74,37 +72,28 @@ func historiesDiffer(r *round) error {
 // foundedFrom returns how far the source had come as a copy, or nil. A promotion by 0.3.0 and a
 // restore in a copy leave only the copy's state to tell that.
 func foundedFrom(ctx context.Context, r *round) (*Point, error) {
-	point, unrecorded := recordedPoint(ctx, r)
+	var ends struct{ Point *Point }
+	unrecorded := ReadEnds(ctx, r.o.From, EndsKey(r.cluster, r.last.Owner), &ends)
+
+	point := ends.Point
 	if point != nil || unrecorded != nil && !lost(unrecorded) {
 		return point, unrecorded
 	}
 
 	state, err := ReadState(ctx, r.o.From, r.cluster)
-	if errors.Is(err, object.ErrNotFound) {
-		return nil, unrecorded
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, object.ErrNotFound) {
 		return nil, err
 	}
-	return state.Newest(), nil
-}
-
-// recordedPoint returns that of the promotion which has replaced the copy's life. It outlasts moves and later promotions.
-func recordedPoint(ctx context.Context, r *round) (*Point, error) {
-	info, err := r.o.From.Head(ctx, EndsKey(r.cluster, r.last.Owner))
-	if err != nil {
-		return nil, err
-	}
-	body := make([]byte, info.Size)
-	if err := r.transfer.read(ctx, info.Key, 0, body); err != nil {
-		return nil, err
+	if err == nil {
+		point = state.Newest()
 	}
 
-	var ends struct{ Point *Point }
-	if err := json.Unmarshal(body, &ends); err != nil {
-		return nil, fmt.Errorf("%s: expected JSON, found %.40q: %w", info.Key, body, format.ErrCorrupt)
+	wasReplaced := !errors.Is(unrecorded, object.ErrNotFound)
+	if wasReplaced && (point == nil || point.Owner != r.last.Owner) {
+		return nil, fmt.Errorf("it was promoted from another copy, and nothing says how far that had come, so it may be that their histories differ. "+
+			"Keep this copy, and begin another in an empty place: %w", ErrRefused)
 	}
-	return ends.Point, nil
+	return point, nil
 }
 
 // goesBeyond tells whether p has something that another point of the same life lacks.
