@@ -1,0 +1,74 @@
+package lives
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+)
+
+// restoreToBeforeThePromotion does that at the promoted site. It returns a backup from between the two.
+func (s scene) restoreToBeforeThePromotion() (backup *bucket) {
+	s.must(s.round(restore.CopyOptions{}))
+	back := restore.Options{Store: s.to.Store, To: time.Now().Add(time.Second)}
+	s.sleep(time.Minute)
+	s.grow(1)
+
+	backup = s.duplicate(s.to)
+	s.promoteUnheard()
+	s.must(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}))
+
+	s.sleep(time.Minute)
+	plan, err := restore.Look(s.ctx, back)
+	s.must(err)
+	s.must(plan.Carry(s.ctx, back, 0))
+	return backup
+}
+
+// The ends from before the restore would vouch for records that only the first site has now.
+func TestABackupGetsLoweredEndsAlthoughARoundIsCutOff(t *testing.T) {
+	inScene(t, func(s scene) {
+		backup := s.restoreToBeforeThePromotion()
+		keys := s.to.Keys()
+		ends := keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".ends") })]
+
+		cutOff := faulty.New(backup.Store, 1)
+		cutOff.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && op.Key == ends {
+				return faulty.ErrAway
+			}
+			return nil
+		})
+		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: cutOff}), faulty.ErrAway, "")
+		if slices.Contains(backup.Keys(), ends) {
+			s.failf("expected the ends from before the restore to be gone")
+		}
+
+		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}))
+		if !slices.Contains(backup.Keys(), ends) || !bytes.Equal(backup.read(ends), s.to.read(ends)) {
+			s.failf("expected the next round to bring the source's ends")
+		}
+	})
+}
+
+// Version 0.3.0 records no time, so all its promotions have the same one.
+func TestABackupTellsTwoPromotionsOfTheSameTimeApart(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		stale, backup := s.duplicate(s.to), s.duplicate(s.to)
+
+		for range 4 {
+			s.grow(1)
+		}
+		s.promoteUnheard()
+		s.promote(stale)
+
+		s.must(s.round(restore.CopyOptions{From: stale.Store, To: backup.Store}))
+		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}), restore.ErrCopyRefused, "another site")
+	})
+}
