@@ -252,15 +252,22 @@ func TestATaskTellsOfATombstoneThatItHasMissed(t *testing.T) {
 }
 
 // A copy keeps a table that its source has switched off.
-func TestRowsDoNotReturnIntoATableThatWasOffAtTheRestore(t *testing.T) {
-	p := newUpserts(t)
-	p.commitRecord("ann", "erased")
-	p.log.start[0] = 1
+func TestRowsDoNotReturnIntoATableThatWasOffAtARestore(t *testing.T) {
+	for _, restoredAgain := range []bool{false, true} {
+		p := newUpserts(t)
+		p.commitRecord("ann", "erased")
+		p.log.start[0] = 1
 
-	off := &metadata.Topic{Name: p.topic.Name, ID: p.topic.ID}
-	p.restore = 7
-	must(t, NoteSwitchedOff(t.Context(), p.Bucket, []*metadata.Topic{off}, p.restore))
+		off := &metadata.Topic{Name: p.topic.Name, ID: p.topic.ID}
+		p.restore = 7
+		must(t, NoteSwitchedOff(t.Context(), p.Bucket, []*metadata.Topic{off}, p.restore))
 
-	p.commitRecord("bob", "new")
-	p.expectErased("erased")
+		if restoredAgain {
+			p.restore = 9
+			must(t, p.NoteRestore(t.Context(), p.topic, p.restore, Restored{From: 7, Ends: []int64{1}}))
+		}
+
+		p.commitRecord("bob", "new")
+		p.expectErased("erased")
+	}
 }

@@ -91,9 +91,13 @@ type rollback struct {
 func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Version) (*change, error) {
 	config := settings.TableOf(t.Config)
 	r := &rollback{w: w, prefix: w.Prefix(t), kind: kindOf(config)}
-	if err := r.look(ctx, t); err != nil || r.restored != nil && r.restored.Off {
+	if err := r.look(ctx, t); err != nil {
 		return nil, err
 	}
+	if off, err := r.wasOff(ctx, newest); off || err != nil {
+		return nil, err
+	}
+
 	r.deletedSince = w.deletedBefore(t, &newest.erasure)
 	if r.restored != nil && newest.erasure.policy(t) != keep {
 		r.deletions = r.restored.Deletions
@@ -147,15 +151,39 @@ func (r *rollback) look(ctx context.Context, t *metadata.Topic) error {
 	}
 	slices.Sort(r.versions)
 
-	name := restoredName(r.w.restore)
-	if err != nil || r.sizes[name] == 0 {
-		return err
+	if err == nil {
+		r.restored, err = r.readRestored(ctx, r.w.restore)
 	}
+	return err
+}
+
+// readRestored returns nil if a restore has left no word.
+func (r *rollback) readRestored(ctx context.Context, checkpoint uint64) (restored *Restored, _ error) {
+	name := restoredName(checkpoint)
+	if r.sizes[name] == 0 {
+		return nil, nil
+	}
+
 	text, err := r.w.get(ctx, r.prefix+name, r.sizes[name])
-	if err != nil {
-		return err
+	if err == nil {
+		err = json.Unmarshal(text, &restored)
 	}
-	return json.Unmarshal(text, &r.restored)
+	return restored, err
+}
+
+// wasOff tells whether any of the restores since the table's last commit has found it switched off.
+func (r *rollback) wasOff(ctx context.Context, newest *Version) (bool, error) {
+	for checkpoint := r.w.restore; checkpoint > newest.Restore; {
+		restored, err := r.readRestored(ctx, checkpoint)
+		if restored == nil || err != nil {
+			return false, err
+		}
+		if restored.Off {
+			return true, nil
+		}
+		checkpoint = min(restored.From, checkpoint-1)
+	}
+	return false, nil
 }
 
 // end is the offset up to which a snapshot's rows of a partition are still true. Without word of that, those are
