@@ -260,3 +260,19 @@ func TestGoingBackNamesDamagedEnds(t *testing.T) {
 		s.expectRefusal(true, format.ErrCorrupt, "put it back from a copy")
 	})
 }
+
+func TestVerifyMendsTheEndsInACopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+		backup := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}))
+
+		const key = clusterID + "/handovers/first.ends"
+		for _, harm := range []string{"removed", "truncated"} {
+			harms[harm](backup, key, nil)
+			if found, said := s.verify(s.to.Store, backup.Store); found != (verified{1, 0}) || !bytes.Equal(backup.read(key), s.to.read(key)) {
+				s.failf("%s: expected one repair, found %+v: %v", harm, found, said.lines)
+			}
+		}
+	})
+}

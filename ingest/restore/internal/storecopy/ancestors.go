@@ -111,6 +111,22 @@ func copyEnds(ctx context.Context, r *round) error {
 	return err
 }
 
+// mendEnds checks the records that the source has. No restore needs them, so no inventory lists them.
+func (v *verifier) mendEnds(ctx context.Context, point *Point) error {
+	keys, err := earlierEnds(ctx, v.o.From, v.cluster, point.Owner)
+	if err != nil {
+		return err
+	}
+
+	isJSON := checkBytes(func(body []byte) error { return json.Unmarshal(body, &struct{}{}) })
+	for _, key := range keys {
+		if _, err := v.audit.checkObject(ctx, item{key: key, size: unknownSize, check: isJSON}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // DropStaleEnds comes before a copy is promoted. A copier of 0.3.0 has not kept the records up to date.
 func DropStaleEnds(ctx context.Context, store object.Store, cluster string, point *Point) error {
 	if point.RecentMilli != 0 {

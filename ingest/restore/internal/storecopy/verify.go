@@ -78,9 +78,12 @@ func (v *verifier) prepare(ctx context.Context, point *Point, unmarked bool) err
 		return fmt.Errorf("the source %s: %w", v.o.From, err)
 	}
 	if newest == nil || newest.Owner != point.Owner {
-		if err := v.distrustSource(ctx); err != nil {
-			return err
-		}
+		err = v.distrustSource(ctx)
+	} else if point.RecentMilli != 0 { // A copier of 0.3.0 copies no ends.
+		err = v.mendEnds(ctx, point)
+	}
+	if err != nil {
+		return err
 	}
 
 	if err := v.mendState(ctx); err != nil {
