@@ -17,14 +17,16 @@ type namedPartition struct {
 	partition int32
 }
 
-// rewrittenFrom returns, for each partition that jobs have written lately, the offset from which they write again.
-func rewrittenFrom(p *Plan, h *halves) map[namedPartition]int64 {
+// rewrites has, for each partition that jobs have written lately, the offset from which each of their producers writes again.
+type rewrites map[namedPartition]map[int64]int64
+
+func rewritesOf(p *Plan, h *halves) rewrites {
 	if len(h.ends) == 0 {
 		return nil
 	}
 
 	views := maps.Collect(servedPartitions(p))
-	from := map[namedPartition]int64{}
+	all := rewrites{}
 
 	for _, e := range h.ends {
 		v, served := views[e.key]
@@ -33,14 +35,20 @@ func rewrittenFrom(p *Plan, h *halves) map[namedPartition]int64 {
 		}
 
 		output := namedPartition{v.Topic, e.key.Partition}
-		if _, known := from[output]; !known {
-			from[output] = finishedEnd(&v)
+		if all[output] == nil {
+			all[output] = map[int64]int64{}
+		}
+
+		from, known := all[output][e.ProducerID]
+		if !known {
+			from = finishedEnd(&v)
 		}
 		if !h.returns(name{e.ProducerID, e.Number}) {
-			from[output] = min(from[output], e.FirstOffset)
+			from = min(from, e.FirstOffset)
 		}
+		all[output][e.ProducerID] = from
 	}
-	return from
+	return all
 }
 
 // finishedEnd is the end of a revived partition, or where the first transaction begins whose marker is lost.
@@ -62,16 +70,27 @@ func (s *slotTells) noteRead(key string, value []byte) {
 	}
 }
 
-// hasProcessed tells whether a job in the slot may have results of records that will come again. A slot
-// does not say which of its groups commit in transactions.
-func (s *slotTells) hasProcessed(rewritten map[namedPartition]int64) bool {
-	if len(s.ended)+len(s.pending) == 0 {
+// hasProcessed tells whether a job in the slot may have results of records that will come again.
+//
+// A slot does not say which of its groups commit in transactions. So what its own jobs write does not count: they go back
+// together anyway, and a group that reads their open transactions would be ahead in every checkpoint.
+func (s *slotTells) hasProcessed(rewritten rewrites) bool {
+	own := map[int64]bool{}
+	for producer := range s.ended {
+		own[producer] = true
+	}
+	for n := range s.pending {
+		own[n.producer] = true
+	}
+	if len(own) == 0 {
 		return false
 	}
 
 	for input, offset := range s.read {
-		if from, isOutput := rewritten[input]; isOutput && offset > from {
-			return true
+		for producer, from := range rewritten[input] {
+			if offset > from && !own[producer] {
+				return true
+			}
 		}
 	}
 	return false

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
 )
@@ -98,4 +100,31 @@ func inputOf(b batch.Batch) (input int64) {
 		return false
 	})
 	return input
+}
+
+func TestAReaderOfOpenTransactionsDoesNotTakeItsSlotBack(t *testing.T) {
+	for seed := range uint64(20) {
+		j := newJobs(t, seed)
+		for range 40 {
+			j.step(1)
+
+			commit := kmsg.NewPtrOffsetCommitRequest()
+			commit.Version, commit.Group, commit.Generation = 8, "reader", -1
+			end := kmsg.OffsetCommitRequestTopicPartition{Offset: int64(len(j.log(1, j.topic.ID))), LeaderEpoch: -1}
+			commit.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: j.topic.Name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{end}}}
+			j.ask(commit, 0)
+
+			j.seal(1)
+			j.seal(2)
+			j.cut()
+		}
+
+		plan, err := Look(t.Context(), Options{Store: j.store})
+		j.must(err)
+
+		// A transaction that is being ended is a reason to go back.
+		if len(j.all[1].ends) == 0 && len(plan.rewoundTo) > 0 {
+			t.Errorf("seed %d: expected the slot as it was last, found it %d checkpoints back", seed, len(plan.rewoundTo))
+		}
+	}
 }

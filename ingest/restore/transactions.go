@@ -286,7 +286,7 @@ func (w *rewinding) untried(tried map[slotAt]bool) map[*Shard][]uint32 {
 // behind lists the slots that are ahead, by shard.
 func (w *rewinding) behind() map[*Shard][]uint32 {
 	list := map[*Shard][]uint32{}
-	rewritten := rewrittenFrom(w.p, w.h)
+	rewritten := rewritesOf(w.p, w.h)
 	for at, s := range w.slots {
 		if s.ahead(w.h) || s.hasProcessed(rewritten) {
 			list[at.shard] = append(list[at.shard], at.slot)
