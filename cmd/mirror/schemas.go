@@ -33,6 +33,8 @@ type schemas struct {
 	importing bool
 	// copied has the versions that the target is known to have.
 	copied map[schema.Place]versionState
+	// surveyed has the source's versions as the last survey has found them.
+	surveyed map[schema.Place]client.Version
 	// settings has those that the target is known to have, by subject.
 	settings map[string]subjectSettings
 	// next is when a mirror that follows looks again.
@@ -96,6 +98,8 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	if err != nil {
 		return fmt.Errorf("the source: %w", judged(err))
 	}
+
+	s.surveyed = versions
 
 	if !s.importing && !s.dryRun {
 		if err := s.setMode(ctx, schema.Import); err != nil {
@@ -221,7 +225,8 @@ func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, 
 	return versions, settings, g.Wait()
 }
 
-// sourceVersions also reads those that were copied: only the id shows that one has been replaced.
+// sourceVersions reads a subject from its end, until a version has the id that it had in the last survey.
+// A registry gives a number out again only once all higher ones are gone.
 func (s *schemas) sourceVersions(ctx context.Context, subject string) (found []client.Version, _ error) {
 	var all, live []int32
 	// In this order a version that is registered in between does not pass for a deleted one.
@@ -233,18 +238,28 @@ func (s *schemas) sourceVersions(ctx context.Context, subject string) (found []c
 		return nil, err
 	}
 
-	for _, number := range all {
+	slices.Sort(all)
+	unchanged := false
+
+	for _, number := range slices.Backward(all) {
 		at := schema.Place{Subject: subject, Version: number}
-		v, err := s.source.Get(ctx, versionPath(at)+"?deleted=true")
-		if orNone(err) != nil {
-			return nil, err
+		v, known := s.surveyed[at]
+
+		if !known || !unchanged {
+			now, err := s.source.Get(ctx, versionPath(at)+"?deleted=true")
+			if orNone(err) != nil {
+				return nil, err
+			}
+			if err != nil {
+				continue
+			}
+			v, unchanged = now, known && now.ID == v.ID
 		}
+
 		v.Subject = subject
 		v.Version = number
 		v.Deleted = !slices.Contains(live, number)
-		if err == nil {
-			found = append(found, v)
-		}
+		found = append(found, v)
 	}
 	return found, nil
 }
