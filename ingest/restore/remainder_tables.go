@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
 )
 
@@ -22,13 +24,15 @@ type keptTable struct {
 	logStarts []int64
 	// trimmed has, by partition, the offset below which somebody has deleted the rows.
 	trimmed map[int32]int64
+	// compacted tells that the table has every value of a key, and the topic may have only the last.
+	compacted bool
 }
 
 // keptTables returns those of a plan, in the order of its topics.
 func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTable, error) {
-	states := map[metadata.ShardID]*partition.Set{}
+	shards := map[metadata.ShardID]*Shard{}
 	for _, s := range plan.Shards {
-		states[metadata.ShardID(s.ID)] = s.State
+		shards[metadata.ShardID(s.ID)] = s
 	}
 
 	topics := outlivingTopics(plan)
@@ -37,9 +41,11 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTabl
 	err := eachTopic(ctx, topics, func(ctx context.Context, i int, topic *metadata.Topic) error {
 		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), trimmed: tables.Trimmed(topic)}
 		for n, id := range topic.Shards {
-			if state := states[id]; state != nil {
-				v, _ := state.View(partition.Key{Topic: topic.ID, Partition: int32(n)})
+			if s := shards[id]; s != nil {
+				key := partition.Key{Topic: topic.ID, Partition: int32(n)}
+				v, _ := s.State.View(key)
 				t.logStarts[n] = v.LogStart
+				t.compacted = t.compacted || s.compacted[key] > 0 && !settings.TableOf(topic.Config).Upserts()
 			}
 		}
 
@@ -70,6 +76,14 @@ func (t keptTable) first(n int) int64 {
 		return t.logStarts[n]
 	}
 	return min(t.version.StartOffset(int32(n)), t.logStarts[n])
+}
+
+// inTopicFrom is the offset from which the topic has the record of each row.
+func (t keptTable) inTopicFrom(n int) int64 {
+	if t.compacted {
+		return math.MaxInt64
+	}
+	return t.logStarts[n]
 }
 
 // lostSince is the offset below which a partition's rows are gone by accident, if that has not happened to the former table too.
@@ -134,7 +148,7 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 			first := max(got.First, min(lost, got.Offset))
 
 			rows = append(rows, t.rowsWithin(n, now.trimmed[int32(n)], first)...)
-			rows = append(rows, t.rowsWithin(n, got.Offset, t.logStarts[n])...)
+			rows = append(rows, t.rowsWithin(n, got.Offset, t.inTopicFrom(n))...)
 		}
 	}
 	return rows

@@ -17,6 +17,9 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		return keptTable{topic: topic, version: v, logStarts: []int64{logStart}}
 	}
 	whole := table(0, 500, 400, 0)
+	compacted := table(0, 900, 0, 0)
+	compacted.compacted = true
+
 	trimmed := func(t keptTable, before int64) keptTable {
 		t.trimmed = map[int32]int64{0: before}
 		return t
@@ -30,6 +33,7 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"nothing":                      {End{Offset: 500}, whole, whole, ""},
 		"the old topic still has them": {End{Offset: 500}, table(0, 900, 500, 0), whole, ""},
 		"expired from the old topic":   {End{Offset: 500}, table(0, 900, 800, 0), whole, "500 to 799"},
+		"the old topic is compacted":   {End{Offset: 500}, compacted, whole, "500 to 899"},
 		"the copy had lost some":       {End{Offset: 500, First: 400}, whole, whole, "0 to 399"},
 		"the table is lost":            {End{Offset: 500}, whole, keptTable{topic: topic, logStarts: []int64{400}}, "0 to 399"},
 		"it has begun anew":            {End{Offset: 500}, whole, table(450, 600, 550, 450), "0 to 449"},
