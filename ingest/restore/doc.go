@@ -58,7 +58,8 @@
 //	                                      of JSON (Ends), with each topic's partitions in order
 //
 //	{"v":1,"topics":{"<id>":[{"end":812,"first":100,"outlives":true,"aborted":[[<producer>,<first>,<last>]]}]},
-//	 "checkpoint":412,"point":<as in copy.json>,"schemas":17,"digests":{"topic flights":<checksum>,…}}
+//	 "checkpoint":412,"point":<as in copy.json>,"former":["<owner>"],"restored":380,
+//	 "schemas":17,"digests":{"topic flights":<checksum>,…}}
 //
 // With "hidden":true all ends are 0, since a restore has gone back to before that life.
 package restore

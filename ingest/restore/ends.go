@@ -40,6 +40,9 @@ type Ends struct {
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
 	// Point is how far the copy had come. A second copy that goes further must not follow the promoted site.
 	Point *storecopy.Point `json:"point,omitempty"`
+	// Former are the lives that the replaced one was restored from, the last time in the checkpoint Restored. Their copies may follow.
+	Former   []string `json:"former,omitempty"`
+	Restored uint64   `json:"restored,omitempty"`
 	// Hidden tells that a site's restores hide which of the replaced site's records the promoted site has.
 	Hidden bool `json:"hidden,omitempty"`
 
@@ -113,6 +116,12 @@ func endsOf(ctx context.Context, store object.Store, plan *Plan) (*Ends, error) 
 
 // noteRest adds what the promoted site begins with beside records.
 func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) error {
+	info, err := metadata.CutCluster(cutRows(plan.Cut))
+	if err != nil {
+		return err
+	}
+	e.Former, e.Restored = info.Restored.Former.List(), info.Restored.Cut
+
 	kept, err := keptTables(ctx, store, plan)
 	if err != nil {
 		return err

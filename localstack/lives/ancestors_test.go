@@ -276,3 +276,16 @@ func TestVerifyMendsTheEndsInACopy(t *testing.T) {
 		}
 	})
 }
+
+func TestABackupFollowsOverARestoreAndAPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		s.restoreIn(s.bucket.Store, restore.Options{})
+
+		s.must(s.round(restore.CopyOptions{From: s.successor(s.bucket).Store}))
+		if !s.drillPasses(s.to.Store) {
+			s.failf("expected a whole copy")
+		}
+	})
+}

@@ -144,3 +144,23 @@ func TestADamagedOlderVersionExpiresFromTheCopy(t *testing.T) {
 		}
 	})
 }
+
+func TestACopyDoesNotHideANewTableBehindAFormerOne(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		for range 3 {
+			s.addRows(p)
+		}
+		s.must(s.round(restore.CopyOptions{}))
+
+		// The next life's table counts from 1, as at a site that has never had the former one.
+		for _, key := range slices.Concat(keysIn(s.bucket, string(format.FolderTables)), keysIn(s.bucket, string(format.FolderOutliving))) {
+			s.bucket.take(key)
+		}
+		s.addRows(p)
+		s.stop()
+		s.restoreIn(s.bucket.Store, restore.Options{})
+
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, "a former table")
+	})
+}

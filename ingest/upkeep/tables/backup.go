@@ -119,15 +119,19 @@ func (b *Backup) CheckList(body []byte) error {
 // Each calls fn with the manifests and their files, but for those that an earlier backup has. That may be nil.
 func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Object) error) error {
 	var copied int64
-	if earlier != nil && b.continues(earlier) {
+	if b.Continues(earlier) {
 		copied = earlier.v.Current().ID
 	}
 	return b.bucket.eachObjectAfter(ctx, b.prefix, b.v.Current(), copied, fn)
 }
 
-// continues tells that the objects up to an earlier backup's snapshot are that one's. After a restore a table has another
+// Continues tells that the objects up to an earlier backup's snapshot are that one's. After a restore a table has another
 // UUID, and may have objects again that it had given up. After a loss it commits ids a second time.
-func (b *Backup) continues(earlier *Backup) bool {
+func (b *Backup) Continues(earlier *Backup) bool {
+	if earlier == nil {
+		return false
+	}
+
 	last := earlier.v.Current()
 	for id, at := range b.committed {
 		if id <= last.ID && at > last.AtMilli {
@@ -135,6 +139,15 @@ func (b *Backup) continues(earlier *Backup) bool {
 		}
 	}
 	return earlier.v.UUID == b.v.UUID
+}
+
+// HiddenIn tells that a store has a higher version of a former table of the topic, which a restore would take instead.
+func (b *Backup) HiddenIn(ctx context.Context, store object.Store) (bool, error) {
+	higher, err := Bucket{Store: store, Cluster: b.bucket.Cluster}.Backup(ctx, b.prefix, b.v.Version)
+	if Damaged(err) { // A restore names that.
+		return false, nil
+	}
+	return higher != nil && higher.v.UUID != b.v.UUID, err
 }
 
 // DiffersIn tells that a store has another snapshot under the version's number. A damaged file has none.

@@ -1,9 +1,11 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
@@ -25,11 +27,37 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 
 	switch {
 	case promoted == nil || promoted.Owner != r.last.Owner:
+		if descends, err := replacedADescendant(ctx, r); descends || err != nil {
+			return err
+		}
 		return checkSameSite(ctx, r, promoted)
 	case r.last.goesBeyond(promoted):
 		return historiesDiffer(r)
 	}
 	return nil
+}
+
+// replacedADescendant tells that the source has taken the place of a life that was restored from the copy's.
+func replacedADescendant(ctx context.Context, r *round) (bool, error) {
+	keys, err := earlierEnds(ctx, r.o.From, r.cluster, r.newest().Owner)
+	if err != nil {
+		return false, err
+	}
+
+	for _, key := range keys {
+		var ends struct {
+			Former   []string
+			Restored uint64
+		}
+		if err := ReadEnds(ctx, r.o.From, key, &ends); err != nil && !lost(err) {
+			return false, fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+
+		if slices.Contains(ends.Former, cmp.Or(r.last.Owner, FirstOwner)) && ends.Restored > r.last.Checkpoint {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // checkSameSite is for a source whose promotion, if any, has not replaced the copy's life. Only restores at one site may lie

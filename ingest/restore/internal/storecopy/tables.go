@@ -112,6 +112,12 @@ func copyTables(ctx context.Context, r *round) error {
 
 // putTable copies what an earlier backup lacks. It writes the metadata file last, if guard allows, so each version in the copy is whole.
 func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, guard func(context.Context) error) error {
+	if !backup.Continues(earlier) {
+		if err := checkNotHidden(ctx, r, backup); err != nil {
+			return err
+		}
+	}
+
 	g, within := errgroup.WithContext(ctx)
 
 	err := backup.Each(within, earlier, func(o iceberg.Object) error {
@@ -150,6 +156,19 @@ func putTable(ctx context.Context, r *Copier, backup, earlier *tables.Backup, gu
 		}
 		return nil
 	})
+}
+
+// checkNotHidden refuses a table that has begun again at another site, below the copy's versions.
+func checkNotHidden(ctx context.Context, c *Copier, backup *tables.Backup) error {
+	hidden, err := backup.HiddenIn(ctx, c.o.To)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
+	if hidden {
+		return fmt.Errorf("the copy has a higher version of a former table in %s than the source has of the present one, so their histories differ. "+
+			"Keep this copy, and begin another in an empty place: %w", backup.Prefix(), ErrRefused)
+	}
+	return nil
 }
 
 // replacesVersion decides about a metadata file that the copy has already. Mostly an earlier run has written the same.
