@@ -159,11 +159,30 @@ func (t *Tables) removeStray(ctx context.Context, prefix string, topic *metadata
 		return false, err
 	}
 
+	if topic != nil {
+		if kept, err := isOfPromotedPast(ctx, &t.writer, prefix); kept || err != nil {
+			return false, err
+		}
+	}
+
 	err = t.remove(ctx, prefix, topic)
 	if errors.Is(err, errKept) {
 		return false, nil
 	}
 	return err == nil, err
+}
+
+// isOfPromotedPast tells a table that was switched off before a promotion, while a restore can still go back to before that.
+func isOfPromotedPast(ctx context.Context, w *writer, prefix string) (bool, error) {
+	if !w.calendar().Before(w.keptUntil) {
+		return false, nil
+	}
+
+	v, err := w.load(ctx, prefix)
+	if Damaged(err) {
+		return true, nil
+	}
+	return err == nil && v.Outlives && v.Restore < w.restore, err
 }
 
 // waitsSince is the zero time for the empty version that stays of a table which was switched off.

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/metadata"
 	"thermocline/metadata/memory"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
 )
 
 // withoutTheTopic returns the Tables of a broker that leads the first shard of a cluster without topics.
@@ -70,4 +72,24 @@ func TestTheTableOfADeletedTopicStaysWithACopysPast(t *testing.T) {
 	if err := p.removeOrphaned(t.Context(), p.Prefix(p.topic)); err != nil || len(p.store.Keys()) > 0 {
 		t.Errorf("after that the bucket has %v: %v", p.store.Keys(), err)
 	}
+}
+
+func TestATableThatWasSwitchedOffStaysWithACopysPast(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "only here")
+	all := p.withoutTheTopic()
+	written := time.Now()
+
+	synctest.Test(t, func(t *testing.T) {
+		<-time.After(time.Until(written))
+		all.writer.restore, all.writer.keptUntil = 7, time.Now().Add(24*time.Hour)
+		off := &metadata.Topic{Name: p.topic.Name, ID: p.topic.ID}
+
+		for _, expected := range []bool{false, true} {
+			<-time.After(13 * time.Hour)
+			if gone, err := all.removeStray(t.Context(), p.Prefix(off), off, object.Info{}); err != nil || gone != expected {
+				t.Errorf("expected gone=%v, found %v, %v", expected, gone, err)
+			}
+		}
+	})
 }
