@@ -200,25 +200,6 @@ func (s *State) add(at Place, d *Definition) {
 	s.subjects[at.Subject] = subject{versions: versions, revision: s.number}
 }
 
-// vacate frees a version that is taken. Either the entry that purged it is lost, or its own entry was lost for a
-// while and is back. Records may have its id, so that keeps its schema.
-func (s *State) vacate(at Place) {
-	versions := s.subjects[at.Subject].versions
-	i, taken := position(versions, at.Version)
-	if !taken {
-		return
-	}
-
-	id := versions[i].ID
-	m := s.ids[id]
-	m.places = slices.DeleteFunc(m.places, func(p Place) bool { return p == at })
-	m.vacated = append(m.vacated, at.Subject)
-	s.ids[id] = m
-	s.bytes -= versionBytes
-
-	s.subjects[at.Subject] = subject{versions: slices.Concat(versions[:i], versions[i+1:]), revision: s.number}
-}
-
 func (s *State) remove(c Change) {
 	var kept []Version
 	for _, v := range s.subjects[c.Subject].versions {
