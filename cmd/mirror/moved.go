@@ -107,17 +107,22 @@ func (p *movedPair) isMadeAnew(ctx context.Context, source, target *cluster) (bo
 		return true, nil
 	}
 
-	last := min(p.from.end, p.to.end) - 1
-	if last < max(p.from.start, p.to.start) {
-		return false, nil
-	}
+	const offsetsTried = 8
+	end := min(p.from.end, p.to.end)
 
-	ours, err := target.recordAt(ctx, &p.to, last)
-	if err != nil || ours == "" || ours == anyMarker {
-		return false, err
+	for offset := end - 1; offset >= max(p.from.start, p.to.start, end-offsetsTried); offset-- {
+		ours, err := target.recordAt(ctx, &p.to, offset)
+		if err != nil {
+			return false, err
+		}
+		if ours == "" || ours == anyMarker {
+			continue
+		}
+
+		theirs, err := source.recordAt(ctx, &p.from, offset)
+		return theirs != "" && theirs != ours, err
 	}
-	theirs, err := source.recordAt(ctx, &p.from, last)
-	return theirs != "" && theirs != ours, err
+	return false, nil
 }
 
 const anyMarker = "marker"

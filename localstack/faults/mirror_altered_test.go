@@ -144,3 +144,24 @@ func TestCutOverNamesAnOldRecordBehindOneFromTheFuture(t *testing.T) {
 	m.commit(m.source, "slow", 1)
 	m.refuses("it has yet to read the offsets 1 to 1")
 }
+
+func TestCutOverLooksBehindTheMarkerThatEndsACopy(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+
+	fill := func(id string) {
+		m.create("first", 1)
+		job := m.client(m.from, kgo.TransactionalID(id))
+		must(t, errors.Join(job.BeginTransaction(), m.send(job, "first", 10), job.EndTransaction(m.ctx, kgo.TryCommit)))
+		m.committed(m.from, "first", 11)
+	}
+
+	fill("before")
+	m.mustMirror("--cut-over", "--quiet-for=0", "--topics=first")
+
+	_, err := m.source.DeleteTopic(m.ctx, "first")
+	must(t, err)
+	fill("after")
+	m.refuses("the source has another log now")
+}
