@@ -34,8 +34,8 @@ func warnOfDeletedInput(p *Plan, o *Options) {
 
 	for _, name := range slices.Sorted(maps.Keys(behind)) {
 		c := behind[name]
-		o.Say("WARNING: group %q returns to records that were deleted, such as %s/%d offsets %d to %d. Their results may be missing: "+
-			"have the application process its input again, for Kafka Streams with kafka-streams-application-reset",
+		o.Say("WARNING: group %q returns to records that were deleted, such as %s/%d offsets %d to %d. Their results may be missing. "+
+			"Reset the application only if its input still has its whole history, since that deletes its state: see \"Kafka Streams\" in docs/recovery.md",
 			name, c.Topic, c.Partition, c.Offset, starts[namedPartition{c.Topic, c.Partition}]-1)
 	}
 }
