@@ -107,6 +107,7 @@ func TestACopierNoticesAVersionWhoseNumberIsUsedAgain(t *testing.T) {
 				prefix, _, _ := strings.Cut(key, "metadata/")
 				s.bucket.take(key)
 				s.bucket.take(prefix + format.TableHint)
+				s.bucket.take(keysIn(s.bucket, string(format.FolderOutliving))[0])
 				for range later {
 					s.addRows(p)
 				}
@@ -162,5 +163,26 @@ func TestACopyDoesNotHideANewTableBehindAFormerOne(t *testing.T) {
 		s.restoreIn(s.bucket.Store, restore.Options{})
 
 		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, "a former table")
+	})
+}
+
+func TestATableDoesNotGoOnFromAnOlderFolderThatIsPutBack(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		older := s.duplicate(s.bucket)
+		s.addRows(p)
+
+		newest := newestMetadata(s.bucket)
+		for _, key := range keysIn(s.bucket, string(format.FolderTables)) {
+			s.bucket.take(key)
+		}
+		for _, key := range keysIn(older, string(format.FolderTables)) {
+			s.bucket.write(key, older.read(key))
+		}
+
+		s.addRows(p)
+		s.stop()
+		s.expectLostRows(s.bucket.Store, newest)
 	})
 }

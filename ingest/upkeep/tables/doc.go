@@ -44,7 +44,7 @@
 //
 // Such a table must not begin again if its folder is lost, so one object outside says that it exists (existence.go):
 //
-//	<cluster>/outliving/<topic id>   the table's prefix and a newline, for people; only its presence counts
+//	<cluster>/outliving/<topic id>   the last version of a round, in decimal digits
 //
 // # Erasure
 //

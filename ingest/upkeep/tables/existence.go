@@ -14,21 +14,25 @@ import (
 )
 
 // A table whose folder was deleted looks like a new one. It would begin again with the topic's last week, and
-// nobody would miss the years before. So an object outside that folder records that the table exists.
+// nobody would miss the years before. So an object outside that folder records that the table exists, and its
+// version: a folder that is being put back must not pass for whole.
 
 func existenceKey(b Bucket, prefix string) string {
 	return format.FolderOutliving.In(b.Cluster) + path.Base(prefix)
 }
 
-// recordExistence writes that object for a committed table that outlives its topic, once for each leader.
+// recordExistence writes that object for a committed table that outlives its topic.
 func recordExistence(ctx context.Context, c *change, p *progress) error {
-	if !c.offsets.Outlives || c.table.Current() == nil || p.existenceRecorded {
+	committed := c.table.Version - 1
+	if !c.offsets.Outlives || c.table.Current() == nil || p.recordedVersion == committed {
 		return nil
 	}
 
-	text := []byte(c.prefix + "\n")
+	text := fmt.Append(nil, committed)
 	err := c.w.Store.Put(ctx, existenceKey(c.w.Bucket, c.prefix), bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
-	p.existenceRecorded = err == nil
+	if err == nil {
+		p.recordedVersion = committed
+	}
 	return err
 }
 

@@ -39,7 +39,11 @@ func loadNewest(ctx context.Context, b Bucket, prefix string, version, size int6
 		return v, err
 	}
 
-	hinted, err := hinted(ctx, b, prefix)
+	// A copy, and a table of 0.3.0, have only the hint.
+	hinted, err := versionIn(ctx, b, prefix+hintName)
+	if err == nil && hinted <= version {
+		hinted, err = versionIn(ctx, b, existenceKey(b, prefix))
+	}
 	if err != nil || hinted <= version {
 		return v, err
 	}
@@ -47,15 +51,16 @@ func loadNewest(ctx context.Context, b Bucket, prefix string, version, size int6
 	// It may have been committed since the listing.
 	key := prefix + metadataName(hinted)
 	if _, err = b.Store.Head(ctx, key); errors.Is(err, object.ErrNotFound) {
-		return nil, damaged(key, fmt.Errorf("%s names it; without that object the table goes on from version %d, and may lack rows", hintName, version))
+		return nil, damaged(key, fmt.Errorf("%s or %s names it; without these two objects the table goes on from version %d, and may lack rows",
+			hintName, existenceKey(b, prefix), version))
 	}
 	return v, err
 }
 
-// hinted returns the version that a table's hint names, or 0.
-func hinted(ctx context.Context, b Bucket, prefix string) (int64, error) {
+// versionIn returns the version that a hint or the like names, or 0.
+func versionIn(ctx context.Context, b Bucket, key string) (int64, error) {
 	text := make([]byte, hintBytes)
-	n, err := b.Store.GetRange(ctx, prefix+hintName, 0, text)
+	n, err := b.Store.GetRange(ctx, key, 0, text)
 	if errors.Is(err, object.ErrNotFound) || isTorn(err) {
 		return 0, nil
 	}

@@ -109,8 +109,8 @@ type progress struct {
 	// bytes is the table's size, and outdated the part of it that waits for its repair.
 	bytes, outdated int64
 	undecoded       int64
-	// existenceRecorded tells that this broker has written the table's object in format.FolderOutliving.
-	existenceRecorded bool
+	// recordedVersion is what this broker has last written to the table's object in format.FolderOutliving.
+	recordedVersion int64
 	// merging tells that the last round has merged files, and there may be more.
 	merging bool
 	// trimNoticed is since when the table has had rows below a log start, or zero.
@@ -158,8 +158,8 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		return commitEvery, err
 	}
 
-	if c.known == 0 { // It begins anew.
-		p.existenceRecorded = false
+	if c.table.Version <= p.recordedVersion { // It goes on after a loss.
+		p.recordedVersion = 0
 	}
 
 	bounds = w.log.Look(ctx, t, c.offsets.Next)
