@@ -51,7 +51,7 @@ func (m *migration) eraseWithoutATrace() {
 	m.kilobytes("orders", "tick") // This is for a fetch that is under way.
 	must(m.t, producer.ProduceSync(m.ctx, &kgo.Record{Topic: "orders", Key: []byte("erased")}).FirstErr())
 
-	erased := fmt.Sprint([]byte("erased"))
+	erased := fmt.Sprintf("%d", []byte("erased"))
 	must(m.t, faults.Until(m.ctx, "the source has dropped the tombstone", func() error {
 		// Only new records bring about another round of compaction.
 		tick := &kgo.Record{Topic: "orders", Key: []byte("tick"), Value: []byte{}}
