@@ -45,8 +45,8 @@ func warnOfLocalState(p *Plan, o *Options) {
 	isChangelog := func(t *metadata.Topic) bool { return strings.HasSuffix(t.Name, "-changelog") }
 
 	if at := slices.IndexFunc(p.Topics, isChangelog); at >= 0 {
-		o.Say("WARNING: %s looks like a topic of Kafka Streams. Stop all instances of such applications, and delete their state.dir, "+
-			"or they count records twice", p.Topics[at].Name)
+		o.Say("WARNING: %s looks like a topic of Kafka Streams. Before such applications use a restored or promoted cluster, "+
+			"stop all instances and delete their state.dir, or they count records twice", p.Topics[at].Name)
 	}
 }
 
