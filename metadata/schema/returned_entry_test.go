@@ -52,6 +52,11 @@ func TestAReferenceOfAnEntryThatIsBackKeepsItsMeaning(t *testing.T) {
 		t.Fatal(errVersion, errID)
 	}
 
+	sameText := Schema{Text: `["null","B"]`, References: []Reference{{Name: "B", Subject: "base", Version: 1}}}
+	if v, err := mended.Lookup(Request{Subject: "orders", Schema: sameText}, false); CodeOf(err) != SchemaNotFound {
+		t.Errorf("expected no version that refers to the second base, found %+v, %v", v, err)
+	}
+
 	for _, d := range []*Definition{byVersion.Definition, byID} {
 		if found, err := mended.Resolve(d.AsWritten().References[0]); err != nil || found.Text != base.Changes[0].Definition.Text {
 			t.Errorf("expected the first base, found %s, %v", found.Text, err)

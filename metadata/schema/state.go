@@ -161,7 +161,7 @@ func position(versions []Version, number int32) (int, bool) {
 }
 
 func (s *State) add(at Place, d *Definition) {
-	s.vacate(at)
+	s.vacate(at, d)
 
 	m, used := s.ids[d.ID]
 	if !used {

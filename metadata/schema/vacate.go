@@ -7,7 +7,7 @@ import (
 
 // vacate frees a version that is taken. Either the entry that purged it is lost, or its own entry was lost for a
 // while and is back. Records may have its id, so that keeps its schema.
-func (s *State) vacate(at Place) {
+func (s *State) vacate(at Place, next *Definition) {
 	versions := s.subjects[at.Subject].versions
 	i, taken := position(versions, at.Version)
 	if !taken {
@@ -22,7 +22,9 @@ func (s *State) vacate(at Place) {
 	s.bytes -= versionBytes
 
 	s.subjects[at.Subject] = subject{versions: slices.Concat(versions[:i], versions[i+1:]), revision: s.number}
-	s.redirectReferrers(at, m.definition)
+	if m.definition.Sum != next.Sum {
+		s.redirectReferrers(at, m.definition)
+	}
 }
 
 // redirectReferrers gives a schema whose version is taken a subject of its own, if others refer to it. References go
@@ -41,6 +43,9 @@ func (s *State) redirectReferrers(from Place, d *Definition) {
 	for _, id := range referrers {
 		redirected := *s.ids[id].definition
 		redirected.References = slices.Clone(redirected.References)
+
+		// Its text with the former references means another schema now.
+		redirected.Exact, redirected.Normal = digest(redirected.Exact, to), digest(redirected.Normal, to)
 
 		for i, r := range redirected.References {
 			if (Place{r.Subject, r.Version}) == from {
