@@ -75,6 +75,7 @@ func (m cuttingOver) awaitQuiet(ctx context.Context, quiet time.Duration) (*roun
 		if !checked && !m.acceptLoss {
 			m.checkReaders(ctx, &r.survey, r.groups)
 			m.compareLapsed(ctx, &r.survey)
+			m.schemas.readAllAgain()
 			checked = len(r.first()) == 0
 			return false
 		}

@@ -264,6 +264,13 @@ func (s *schemas) sourceVersions(ctx context.Context, subject string) (found []c
 	return found, nil
 }
 
+// readAllAgain has the next survey trust no earlier one: a subject that was made anew may end with the same version and id. s may be nil.
+func (s *schemas) readAllAgain() {
+	if s != nil {
+		s.surveyed = nil
+	}
+}
+
 // maxReferenceDepth ends a cycle of references.
 const maxReferenceDepth = 100
 

@@ -259,3 +259,23 @@ func TestAVersionThatTheSourceHasReplacedIsNamed(t *testing.T) {
 	m.expect(running, "")
 	m.target.expect("GET /subjects/a/versions", "[1]")
 }
+
+func TestTheLastSurveyFindsAVersionThatWasReplacedBelowTheSameOne(t *testing.T) {
+	m := newMigration(t, nil)
+	register := func(first string) {
+		for _, name := range []string{first, "double"} {
+			m.source.expect(fmt.Sprintf(`POST /subjects/orders/versions {"schema":"\"%s\""}`, name), "id")
+		}
+	}
+
+	register("int")
+	s := m.start(false)
+	m.expect(s, "")
+
+	m.source.expect("DELETE /subjects/orders", "")
+	m.source.expect("DELETE /subjects/orders?permanent=true", "")
+	register("long")
+
+	s.readAllAgain()
+	m.expect(s, "the target has another schema there")
+}
