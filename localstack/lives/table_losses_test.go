@@ -186,3 +186,28 @@ func TestATableDoesNotGoOnFromAnOlderFolderThatIsPutBack(t *testing.T) {
 		s.expectLostRows(s.bucket.Store, newest)
 	})
 }
+
+func TestASweepKeepsTheFilesOfASnapshotWhoseIDIsUsedAgain(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		for range 2 {
+			s.addRows(p)
+			s.must(s.round(restore.CopyOptions{}))
+		}
+
+		key := newestMetadata(s.bucket)
+		prefix, _, _ := strings.Cut(key, "metadata/")
+		for _, lost := range append(keysIn(s.bucket, string(format.FolderOutliving)), key, prefix+format.TableHint) {
+			s.bucket.take(lost)
+		}
+
+		lostAt := time.Now()
+		s.addRows(p)
+		s.addRows(p)
+		s.must(s.round(restore.CopyOptions{}))
+
+		copied := tables.Bucket{Store: s.to.Store, Cluster: clusterID}
+		s.must(copied.SweepBackups(s.ctx, lostAt.UnixMilli(), []string{prefix}))
+		s.plan(s.to.Store)
+	})
+}

@@ -338,6 +338,13 @@ func (b *backups) sweep(ctx context.Context, from int) error {
 	if err := b.markLive(ctx, b.prefix, oldest.Current(), live); err != nil {
 		return err
 	}
+
+	// A table that has gone on after a loss uses the ids of snapshots again, under the same UUID.
+	if newest.Version != oldest.Version {
+		if err := b.markLive(ctx, b.prefix, newest.Current(), live); err != nil {
+			return err
+		}
+	}
 	if err := b.markRestarts(ctx, from, len(b.files)-1, oldest, newest, live); err != nil {
 		return err
 	}
