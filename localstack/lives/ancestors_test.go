@@ -268,11 +268,17 @@ func TestVerifyMendsTheEndsInACopy(t *testing.T) {
 		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}))
 
 		const key = clusterID + "/handovers/first.ends"
-		for _, harm := range []string{"removed", "truncated"} {
-			harms[harm](backup, key, nil)
+		for _, harm := range []string{"removed", "truncated", "outdated"} {
+			harms[harm](backup, key, []byte(`{"v":1,"topics":{}}`))
 			if found, said := s.verify(s.to.Store, backup.Store); found != (verified{1, 0}) || !bytes.Equal(backup.read(key), s.to.read(key)) {
 				s.failf("%s: expected one repair, found %+v: %v", harm, found, said.lines)
 			}
+		}
+
+		intact := backup.read(key)
+		harms["truncated"](s.to, key, nil)
+		if s.must(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store})); !bytes.Equal(backup.read(key), intact) {
+			s.failf("the source's damage has replaced the copy's intact object")
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -105,10 +106,24 @@ func removeEnds(ctx context.Context, r *round) error {
 
 func copyEnds(ctx context.Context, r *round) error {
 	keys, err := earlierEnds(ctx, r.o.From, r.cluster, r.next.Owner)
-	if err == nil {
-		_, err = CopyObjects(ctx, r.o.From, r.o.To, keys)
+	if err != nil {
+		return err
 	}
-	return err
+
+	// A damaged one does not stop the backup, nor replace what the copy has.
+	for _, key := range keys {
+		if err := r.transfer.copy(ctx, endsItem(key)); errors.Is(err, ErrLoss) {
+			r.o.Say("%v. Only a comparison with an earlier site needs it", err)
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func endsItem(key string) item {
+	isJSON := checkBytes(func(body []byte) error { return json.Unmarshal(body, &struct{}{}) })
+	return item{key: key, size: unknownSize, check: isJSON}
 }
 
 // mendEnds checks the records that the source has. No restore needs them, so no inventory lists them.
@@ -118,9 +133,18 @@ func (v *verifier) mendEnds(ctx context.Context, point *Point) error {
 		return err
 	}
 
-	isJSON := checkBytes(func(body []byte) error { return json.Unmarshal(body, &struct{}{}) })
 	for _, key := range keys {
-		if _, err := v.audit.checkObject(ctx, item{key: key, size: unknownSize, check: isJSON}); err != nil {
+		original, err := v.o.From.Head(ctx, key)
+		if err != nil && !lost(err) {
+			return fmt.Errorf("the source %s: %w", v.o.From, err)
+		}
+
+		it := endsItem(key)
+		if err == nil {
+			it.size, it.crc, it.hasCRC = original.Size, original.CRC32C, original.HasCRC
+		}
+
+		if _, err := v.audit.checkObject(ctx, it); err != nil {
 			return err
 		}
 	}
