@@ -24,8 +24,6 @@ type Backup struct {
 	v      *Version
 	// listed is its metadata file as the store has listed it.
 	listed object.Info
-	// committed has the time of each snapshot in that file, by its id.
-	committed map[int64]int64
 }
 
 // Outliving returns the prefixes of the tables that outlive their topics' records.
@@ -66,13 +64,13 @@ func newestBackup(ctx context.Context, b Bucket, prefix string, least int64, isK
 		return nil, err
 	}
 
-	committed := map[int64]int64{}
+	v.committed = map[int64]int64{}
 	for _, s := range v.Snapshots {
-		committed[s.ID] = s.AtMilli
+		v.committed[s.ID] = s.AtMilli
 	}
 
 	v.Snapshots, v.File = []iceberg.Snapshot{*v.Current()}, nil
-	return &Backup{bucket: b, prefix: prefix, v: v, listed: file, committed: committed}, nil
+	return &Backup{bucket: b, prefix: prefix, v: v, listed: file}, nil
 }
 
 // Recorded is Backup for a table that is known to have had a version. An older one counts as damage.
@@ -133,7 +131,7 @@ func (b *Backup) Continues(earlier *Backup) bool {
 	}
 
 	last := earlier.v.Current()
-	for id, at := range b.committed {
+	for id, at := range b.v.committed {
 		if id <= last.ID && at > last.AtMilli {
 			return false
 		}

@@ -111,6 +111,8 @@ type Version struct {
 	URL  string
 	offsets
 	erasure erasure
+	// committed is for a Backup, which keeps only the current snapshot: the time of each, by its id.
+	committed map[int64]int64
 }
 
 func (v *Version) property(name string) (text string, has bool) {
