@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"errors"
 	"maps"
 
 	"thermocline/ingest/group"
@@ -10,6 +11,10 @@ import (
 // A job writes again what it has written in transactions that do not return. Say that those began at offset 100 of its
 // output, and that a second job has processed that up to 150. The second would get these 50 records once more, and
 // double their results. So its group goes back as well, to offset 100 or before.
+
+// errNoCommonState means that this has not ended at any checkpoint. Two jobs that answer each other take each
+// other back if their shards' snapshots alternate. Then nothing is gained, and the plan is made again without it.
+var errNoCommonState = errors.New("exactly-once jobs have read each other's output, and no checkpoint has a state that fits all of them")
 
 // namedPartition is a partition as groups know it.
 type namedPartition struct {

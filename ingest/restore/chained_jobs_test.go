@@ -3,6 +3,8 @@ package restore
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -126,5 +128,37 @@ func TestAReaderOfOpenTransactionsDoesNotTakeItsSlotBack(t *testing.T) {
 		if len(j.all[1].ends) == 0 && len(plan.rewoundTo) > 0 {
 			t.Errorf("seed %d: expected the slot as it was last, found it %d checkpoints back", seed, len(plan.rewoundTo))
 		}
+	}
+}
+
+func TestAJobStaysWhereNoCheckpointFitsTheJobBeforeIt(t *testing.T) {
+	first := newJobs(t, 1)
+	second := newChained(first)
+
+	// The second job is beyond the first one's output in every checkpoint.
+	second.position = func(*job) (string, int64) { return first.topic.Name, 1000 }
+	for range 4 {
+		for range 30 {
+			first.step(1)
+		}
+		for own := second.all[chainedJob]; own.input < first.all[1].input || len(own.ends) > 0; {
+			second.step(chainedJob)
+		}
+
+		first.seal(1)
+		first.seal(2)
+		first.cut()
+	}
+
+	var warned atomic.Bool
+	say := func(format string, _ ...any) {
+		warned.CompareAndSwap(false, strings.Contains(format, "may double some results"))
+	}
+	plan, err := Look(t.Context(), Options{Store: first.store, Say: say})
+	first.must(err)
+
+	last := slices.Max(slices.Concat(second.returned(plan, 0)[chainedJob], second.returned(plan, 1)[chainedJob]))
+	if expected := second.all[chainedJob].input - 1; last != expected || !warned.Load() {
+		t.Errorf("expected a warning and the results up to %d, found %v and %d", expected, warned.Load(), last)
 	}
 }

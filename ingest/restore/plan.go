@@ -50,6 +50,8 @@ type Options struct {
 	closedFor uint64
 	// unknownLives is how many restores and recoveries may have happened of which the store knows nothing.
 	unknownLives uint64
+	// jobsApart takes no job back for having read the output of another.
+	jobsApart bool
 }
 
 // Plan is a cluster as it will be.
@@ -148,6 +150,15 @@ type Shard struct {
 
 // Look reads what the bucket has, and changes nothing.
 func Look(ctx context.Context, o Options) (*Plan, error) {
+	p, err := makePlan(ctx, o)
+	if errors.Is(err, errNoCommonState) {
+		o.jobsApart = true
+		return makePlan(ctx, o)
+	}
+	return p, err
+}
+
+func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	p := &Plan{undone: map[partition.Key]int64{}}
 	m := &moment{Plan: p}
 	if err := m.open(ctx, &o); err != nil {

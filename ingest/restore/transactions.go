@@ -209,6 +209,9 @@ type rewinding struct {
 	o     *Options
 	h     *halves
 	slots map[slotAt]*slotTells
+	// moved are the slots that were taken back. chained tells that another job's output was the reason for one.
+	moved   []slotAt
+	chained bool
 }
 
 // compare gives up the transactions that lack a partition, or a group's offsets.
@@ -260,10 +263,20 @@ func (w *rewinding) rewind(ctx context.Context, cuts []archive.CutInfo) error {
 			}
 		}
 		if len(tried) == 0 {
-			return nil
+			break
 		}
 	}
-	for s, slots := range w.behind() {
+
+	left := w.behind()
+	if len(left) > 0 && w.chained {
+		w.o.Say("WARNING: %v. Each job goes back by itself, so one that reads another's output may double some results", errNoCommonState)
+		return errNoCommonState
+	}
+
+	for _, at := range w.moved {
+		w.o.Say("shard %d: the groups of coordinator slot %d return as an older checkpoint has them: later offsets belong to transactions that do not return", at.shard.ID, at.slot)
+	}
+	for s, slots := range left {
 		w.o.Say("shard %d: groups of the coordinator slots %v may have committed offsets of transactions that do not return, and no checkpoint is old enough to take them back", s.ID, slots)
 	}
 	return nil
@@ -288,7 +301,11 @@ func (w *rewinding) behind() map[*Shard][]uint32 {
 	list := map[*Shard][]uint32{}
 	rewritten := rewritesOf(w.p, w.h)
 	for at, s := range w.slots {
-		if s.ahead(w.h) || s.hasProcessed(rewritten) {
+		ahead := s.ahead(w.h)
+		if !ahead && !w.o.jobsApart && s.hasProcessed(rewritten) {
+			ahead, w.chained = true, true
+		}
+		if ahead {
 			list[at.shard] = append(list[at.shard], at.slot)
 		}
 	}
@@ -345,7 +362,9 @@ func (w *rewinding) back(at slotAt, then *partition.Set) {
 			w.h.giveUp(n)
 		}
 	}
-	w.o.Say("shard %d: the groups of coordinator slot %d return as an older checkpoint has them: later offsets belong to transactions that do not return", at.shard.ID, at.slot)
+	if !slices.Contains(w.moved, at) {
+		w.moved = append(w.moved, at)
+	}
 }
 
 // replaced are the changes that make of a slot's records what others are.
