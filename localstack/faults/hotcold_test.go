@@ -13,7 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/localstack/faults"
 	"thermocline/localstack/processes"
@@ -266,6 +268,7 @@ func TestHotEqualsCold(t *testing.T) {
 			t.Fatalf("%s: %v", what, err)
 		}
 	}
+	step("the new topic", knownToAll(ctx, cl))
 	step("tail", produceBatches(ctx, cl, e, hotBatches, start))
 	before, err := misses(c)
 	must(t, err)
@@ -405,4 +408,23 @@ func restarted(t *testing.T, ctx context.Context, c *processes.Cluster, cl *kgo.
 	if _, err := lookups(ctx, cl, e, boundaries); err != nil {
 		t.Fatalf("times in the store alone: %v", err)
 	}
+}
+
+// knownToAll waits until each broker has heard of the topic. Raw requests go to any of them, and are not repeated for an unknown one.
+func knownToAll(ctx context.Context, cl *kgo.Client) error {
+	return faults.Until(ctx, "all brokers know "+hotTopic, func() error {
+		for _, broker := range cl.SeedBrokers() {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(hotTopic)}}
+
+			resp, err := req.RequestWith(ctx, broker)
+			if err == nil {
+				err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
