@@ -48,6 +48,7 @@ func (b *Broker) Report() survey.Report {
 		Copy: st.Restorable.Copy, Handover: st.Restorable.Handover, StoreMove: marker.FollowerOf(b.Store.Uploads).Position(),
 	}
 	r.AcceptedWarnings = st.AcceptedWarnings
+	r.Readers = b.connectedReaders()
 	if r.StoreMove != nil && r.StoreMove.Arrived {
 		r.Store = storeurl.Redact(b.Config.NextStore())
 	}
@@ -71,6 +72,19 @@ func (b *Broker) Report() survey.Report {
 		}
 	}
 	return r
+}
+
+// connectedReaders is survey.Report.Readers.
+func (b *Broker) connectedReaders() map[metadata.BrokerID]bool {
+	if b.Peers == nil {
+		return nil
+	}
+
+	connected := map[metadata.BrokerID]bool{}
+	for _, reader := range b.View.Cluster().Readers {
+		connected[reader.ID] = b.Peers.Asks(uint64(reader.Replica))
+	}
+	return connected
 }
 
 func (b *Broker) ledShard(st *ShardStatus) survey.Shard {

@@ -221,6 +221,8 @@ type Report struct {
 	Unreachable map[metadata.BrokerID]string `json:"unreachable,omitempty"`
 	// StalledLinks are the brokers that its small messages reach, and its large ones do not.
 	StalledLinks []metadata.BrokerID `json:"stalled_links,omitempty"`
+	// Readers tells of each registered reader whether it is connected here. Releases before 0.4.0 leave it out.
+	Readers map[metadata.BrokerID]bool `json:"readers,omitempty"`
 	// Stuck are the shards that it leads, and that have had entries and committed none for StuckAfter.
 	Stuck []metadata.ShardID `json:"stuck,omitempty"`
 	// Copy is the second store, if store.copy.url names one.
@@ -317,9 +319,8 @@ func assemble(rows *metadata.Cluster, cuts *metadata.Cuts, told map[metadata.Bro
 			c.accepted = append(c.accepted, v.AcceptedWarnings...)
 			c.Restore.Copy = newerCopy(c.Restore.Copy, v.Copy)
 			c.Restore.Handover = cmp.Or(c.Restore.Handover, v.Handover)
-		case row.Reader && row.ReadsNextStore:
-			b.StoreMove = &marker.Position{}
 		case row.Reader:
+			describeReader(&b, row, told)
 		case silent[row.ID] == nil:
 			b.State = Away
 		case row.StateVersion < surveyLevel:

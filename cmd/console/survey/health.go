@@ -75,6 +75,7 @@ func (c *Cluster) judge(copies int) {
 	for i := range c.Brokers {
 		c.judgeBroker(&c.Brokers[i])
 	}
+	c.judgeReaders()
 	c.judgeRacks()
 	c.judgeMoves()
 	c.judgeLoads()
