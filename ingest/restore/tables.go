@@ -82,11 +82,23 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 	topics := outlivingTopics(p)
 	reasons := make([]string, len(topics))
 
-	err := eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
-		switch err := checkTable(ctx, bucket, t, p.Copy); {
+	notes, err := tableNotes(p, o, tableEnds(p))
+	if err != nil {
+		return err
+	}
+
+	err = eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
+		err := checkTable(ctx, bucket, t, p.Copy)
+		if err == nil && mayGoBack(t, notes[t]) {
+			err = bucket.CheckRollback(ctx, t, notes[t], logStarts(p, t))
+		}
+
+		switch {
 		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t) && !lostChangelog(p, bucket, t):
 		case errors.Is(err, tables.ErrNoTable):
 			reasons[i] = "its table is missing, with any rows that only that had"
+		case errors.Is(err, tables.ErrNoSnapshot):
+			reasons[i] = fmt.Sprint("its table may lack rows: ", err)
 		case tables.Damaged(err):
 			reasons[i] = fmt.Sprint("its table lacks rows: ", err)
 		default:
@@ -134,15 +146,25 @@ func checkTable(ctx context.Context, bucket tables.Bucket, t *metadata.Topic, po
 	return err
 }
 
-func hasAllRecords(p *Plan, t *metadata.Topic) bool {
+// mayGoBack tells whether a table may need more than its newest version.
+func mayGoBack(t *metadata.Topic, note tables.Restored) bool {
+	return settings.TableOf(t.Config).Upserts() || note.From != 0 || note.To != 0
+}
+
+func logStarts(p *Plan, t *metadata.Topic) []int64 {
+	starts := make([]int64, len(t.Shards))
 	for _, s := range p.Shards {
-		for n := range int32(len(t.Shards)) {
-			if v, served := s.State.View(partition.Key{Topic: t.ID, Partition: n}); served && v.LogStart > 0 {
-				return false
+		for n := range starts {
+			if v, served := s.State.View(partition.Key{Topic: t.ID, Partition: int32(n)}); served {
+				starts[n] = max(starts[n], v.LogStart)
 			}
 		}
 	}
-	return true
+	return starts
+}
+
+func hasAllRecords(p *Plan, t *metadata.Topic) bool {
+	return !slices.ContainsFunc(logStarts(p, t), func(start int64) bool { return start > 0 })
 }
 
 // lostChangelog tells that a copy has had a table with every value of each key, and the topic has only the last ones.
@@ -167,23 +189,36 @@ func hasCompactedRows(p *Plan, t *metadata.Topic) bool {
 	return false
 }
 
+// tableNotes returns what the restore tells each of those tables.
+func tableNotes(p *Plan, o *Options, ends map[*metadata.Topic][]int64) (map[*metadata.Topic]tables.Restored, error) {
+	was, err := metadata.CutCluster(cutRows(p.Cut))
+	if err != nil {
+		return nil, err
+	}
+
+	note := tables.Restored{From: was.Restored.Cut}
+	if !o.To.IsZero() {
+		note.To = p.Cut.UnixMilli
+	}
+
+	notes := map[*metadata.Topic]tables.Restored{}
+	for _, t := range outlivingTopics(p) {
+		note.Ends, note.Deletions = ends[t], settings.DeletionsOf(t.Config)
+		notes[t] = note
+	}
+	return notes, nil
+}
+
 // tellTables leaves word for those tables. It counts only once the plan's checkpoint is written.
 func tellTables(ctx context.Context, p *Plan, o *Options, ends map[*metadata.Topic][]int64) error {
-	was, err := metadata.CutCluster(cutRows(p.Cut))
+	notes, err := tableNotes(p, o, ends)
 	if err != nil {
 		return err
 	}
 
-	restored := tables.Restored{From: was.Restored.Cut}
-	if !o.To.IsZero() {
-		restored.To = p.Cut.UnixMilli
-	}
-
 	bucket := tables.Bucket{Store: o.Store, Cluster: p.Cluster}
 	err = eachTopic(ctx, outlivingTopics(p), func(ctx context.Context, _ int, t *metadata.Topic) error {
-		note := restored
-		note.Ends, note.Deletions = ends[t], settings.DeletionsOf(t.Config)
-		return bucket.NoteRestore(ctx, t, p.next, note)
+		return bucket.NoteRestore(ctx, t, p.next, notes[t])
 	})
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package lives
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -65,5 +66,22 @@ func TestAWebPageDoesNotPassForAPromotion(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))
 		s.expect(s.round(restore.CopyOptions{To: catchAll{s.to.Store}}), object.ErrUnavailable, "does not list")
+	})
+}
+
+func TestVerifyDoesNotCallAFailingCopyTheSource(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		failing := faulty.New(s.to.Store, 1)
+		failing.SetHook(func(op faulty.Op) error {
+			if strings.HasSuffix(op.Key, ".seg") {
+				return faulty.ErrAway
+			}
+			return nil
+		})
+
+		_, err := s.copier(restore.CopyOptions{To: failing}).Verify(s.ctx)
+		s.expect(err, faulty.ErrAway, "the store "+failing.String())
 	})
 }

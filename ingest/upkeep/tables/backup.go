@@ -63,15 +63,67 @@ func newestBackup(ctx context.Context, b Bucket, prefix string, least int64, isK
 	if err != nil || v.Current() == nil {
 		return nil, err
 	}
+	return backupOf(b, prefix, v, file), nil
+}
 
+func backupOf(b Bucket, prefix string, v *Version, file object.Info) *Backup {
 	v.committed = map[int64]int64{}
 	for _, s := range v.Snapshots {
 		v.committed[s.ID] = s.AtMilli
 	}
 
 	v.Snapshots, v.File = []iceberg.Snapshot{*v.Current()}, nil
-	return &Backup{bucket: b, prefix: prefix, v: v, listed: file}, nil
+	return &Backup{bucket: b, prefix: prefix, v: v, listed: file}
 }
+
+// Forerunners returns the earlier versions of an upsert table that a restore may go back to, the oldest first. A row that does not
+// return has replaced another, which only those have. They reach back to before a time, in Unix milliseconds, unless the table has yet
+// to follow the restore from a checkpoint. Those that a second store has, or is beyond, are left out.
+func (b *Backup) Forerunners(ctx context.Context, second object.Store, since int64, restore uint64) (earlier []*Backup, _ error) {
+	if b.v.Restore < restore {
+		since = 0
+	}
+	if b.v.Mode == "" || b.v.UpdatedMilli <= since {
+		return nil, nil
+	}
+
+	copied, _, err := Bucket{Store: second}.newest(ctx, b.prefix)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", second, err)
+	}
+	all, err := b.bucket.backups(ctx, b.prefix)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", b.bucket.Store, err)
+	}
+
+	for position, file := range slices.Backward(all.files) {
+		if number := all.number(file); number >= b.v.Version || number <= copied {
+			continue
+		}
+
+		v, err := all.at(ctx, position)
+		if Damaged(err) || errors.Is(err, object.ErrNotFound) {
+			continue // A still earlier one serves too.
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", b.bucket.Store, err)
+		}
+		if v.UUID != b.v.UUID || v.Current() == nil {
+			break
+		}
+
+		earlier = append(earlier, backupOf(b.bucket, b.prefix, v, file))
+		if v.UpdatedMilli <= since {
+			break
+		}
+	}
+
+	slices.Reverse(earlier)
+	return earlier, nil
+}
+
+// Followed is the checkpoint of the last restore that the table has followed, or 0.
+func (b *Backup) Followed() uint64 { return b.v.Restore }
 
 // Recorded is Backup for a table that is known to have had a version. An older one counts as damage.
 func (b Bucket) Recorded(ctx context.Context, prefix string, version int64) (*Backup, error) {

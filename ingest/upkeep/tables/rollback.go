@@ -55,16 +55,22 @@ func (b Bucket) NoteRestore(ctx context.Context, t *metadata.Topic, checkpoint u
 	return b.Store.Put(ctx, b.Prefix(t)+restoredName(checkpoint), bytes.NewReader(text), object.PutOptions{CRC32C: object.CRC32C(text)})
 }
 
-// RestoreNotes lists what the restores up to a checkpoint have stored for a table, unless that has followed them since.
-func (b Bucket) RestoreNotes(ctx context.Context, prefix string, upTo uint64) (notes []object.Info, _ error) {
+// RestoreNotes lists what the restores after one checkpoint and up to another have stored for a table.
+func (b Bucket) RestoreNotes(ctx context.Context, prefix string, after, upTo uint64) (notes []object.Info, _ error) {
 	err := b.Store.List(ctx, prefix+restoredPrefix, "", func(i object.Info) bool {
-		if checkpoint, isNote := restoredCheckpoint(strings.TrimPrefix(i.Key, prefix)); isNote && checkpoint <= upTo {
+		if checkpoint, isNote := restoredCheckpoint(strings.TrimPrefix(i.Key, prefix)); isNote && after < checkpoint && checkpoint <= upTo {
 			notes = append(notes, i)
 		}
 		return true
 	})
 	return notes, err
 }
+
+// IsRestoreNote tells the key of one. Two histories may have different notes under it.
+func IsRestoreNote(key string) bool { return strings.Contains(key, "/"+restoredPrefix) }
+
+// CheckRestoreNote fails unless body is one.
+func CheckRestoreNote(body []byte) error { return json.Unmarshal(body, &Restored{}) }
 
 // NoteSwitchedOff is NoteRestore for the tables in the store whose topics have none. Such a table begins anew if it is switched on.
 func NoteSwitchedOff(ctx context.Context, b Bucket, topics []*metadata.Topic, checkpoint uint64) error {
@@ -126,7 +132,7 @@ func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Versio
 	if err := r.readRestores(ctx, newest); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(r.restores, func(restored *Restored) bool { return restored.Off }) {
+	if r.wasOff() {
 		return nil, nil
 	}
 
@@ -202,8 +208,11 @@ func (r *rollback) look(ctx context.Context, t *metadata.Topic) error {
 		r.logStarts = append(r.logStarts, b.Stored.LogStart)
 		r.cleanedTo = append(r.cleanedTo, b.cleanedTo())
 	}
+	return r.list(ctx)
+}
 
-	var err error
+// list finds the table's objects and versions.
+func (r *rollback) list(ctx context.Context) (err error) {
 	r.sizes, err = r.w.sizes(ctx, r.prefix)
 	for name := range r.sizes {
 		if n := metadataVersion(name); n > 0 {
@@ -222,10 +231,13 @@ func (r *rollback) readRestored(ctx context.Context, checkpoint uint64) (restore
 	}
 
 	text, err := r.w.get(ctx, r.prefix+name, r.sizes[name])
-	if err == nil {
-		err = json.Unmarshal(text, &restored)
+	if err != nil {
+		return nil, err
 	}
-	return restored, err
+	if err := json.Unmarshal(text, &restored); err != nil {
+		return nil, damaged(r.prefix+name, err)
+	}
+	return restored, nil
 }
 
 // readRestores follows the restores back to the table's last commit. A cluster may be restored again before its brokers have run.
@@ -240,6 +252,11 @@ func (r *rollback) readRestores(ctx context.Context, newest *Version) error {
 		checkpoint = min(restored.From, checkpoint-1)
 	}
 	return nil
+}
+
+// wasOff tells whether any of those restores has found the table switched off.
+func (r *rollback) wasOff() bool {
+	return slices.ContainsFunc(r.restores, func(restored *Restored) bool { return restored.Off })
 }
 
 // since returns the restores that lie between a snapshot and now, or none if the snapshot is of another history.

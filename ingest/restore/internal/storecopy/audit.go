@@ -65,6 +65,7 @@ func newAudit(o Options, cluster string) *audit {
 		a.say = func(string, ...any) {}
 	}
 
+	a.own.role = "the store"
 	a.check, a.lacks = a.checkObject, a.noteLost
 	a.noTable = func(_ context.Context, _ string, damage error) error { return damage }
 	return a

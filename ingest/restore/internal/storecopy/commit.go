@@ -38,9 +38,12 @@ func (r *round) commit(ctx context.Context) error {
 	return r.publish(ctx, r.state)
 }
 
-// noteRecent records which earlier checkpoints an inventory may expect. It leaves a margin to those that a sweep deletes.
+// recentMilli is how far a restore may look back in the copy. It leaves a margin to what a sweep deletes.
+func (c *Copier) recentMilli() int64 { return min(c.o.Keep, exactFor).Milliseconds() / 2 }
+
+// noteRecent records which earlier checkpoints an inventory may expect.
 func (r *round) noteRecent(ctx context.Context) error {
-	r.next.RecentMilli = min(r.o.Keep, exactFor).Milliseconds() / 2
+	r.next.RecentMilli = r.recentMilli()
 
 	var previous uint64
 	if !r.apart && r.last.Since != 0 {

@@ -10,8 +10,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/iceberg"
@@ -306,6 +308,10 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 	if err != nil {
 		return err
 	}
+	cluster, err := metadata.CutCluster(archive.Rows(cut))
+	if err != nil {
+		return err
+	}
 
 	for _, prefix := range prefixes {
 		if err := v.othersVersion(ctx, prefix); err != nil {
@@ -315,7 +321,9 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, versions[prefix])
 		switch {
 		case backup != nil:
-			err = v.table(ctx, backup)
+			if err = v.restoreNotes(ctx, backup, cluster.Restored.Cut); err == nil {
+				err = v.table(ctx, backup)
+			}
 		case err == nil || tables.Damaged(err):
 			err = v.noTable(ctx, prefix, err)
 		}
@@ -324,6 +332,31 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 			v.lacks("a table cannot be read: %v", err)
 		} else if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// restoreNotes checks what the restores up to a checkpoint have left for a table that has yet to follow them.
+func (v *inventory) restoreNotes(ctx context.Context, backup *tables.Backup, restore uint64) error {
+	// In a cluster's store the table deletes them at any moment, and a restore's plan reads them.
+	if !v.ownerKnown || backup.Followed() >= restore {
+		return nil
+	}
+
+	for _, store := range []object.Store{v.store, v.other} {
+		if store == nil {
+			continue
+		}
+
+		notes, err := tables.Bucket{Store: store, Cluster: v.cluster}.RestoreNotes(ctx, backup.Prefix(), backup.Followed(), restore)
+		if err != nil {
+			return fmt.Errorf("%s: %w", store, err)
+		}
+		for _, note := range notes {
+			if _, err := v.check(ctx, noteItem(note.Key)); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

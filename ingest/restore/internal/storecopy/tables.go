@@ -104,6 +104,10 @@ func copyTables(ctx context.Context, r *round) error {
 	g.SetLimit(r.o.Parallel)
 	for _, backup := range r.tables {
 		g.Go(func() error {
+			if err := r.copyForerunners(ctx, backup); err != nil {
+				return err
+			}
+
 			err := putTable(ctx, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
 			if errors.Is(err, ErrLoss) {
 				return explainTable(ctx, r, backup, err)
@@ -130,6 +134,30 @@ func copyTables(ctx context.Context, r *round) error {
 	return nil
 }
 
+// copyForerunners gives a table that is new in the copy its recent versions. Later rounds leave such versions behind by themselves.
+func (r *round) copyForerunners(ctx context.Context, backup *tables.Backup) error {
+	if recordedVersion(r, backup.Prefix()) > 0 {
+		return nil
+	}
+
+	since := r.newest().UnixMilli - r.recentMilli()
+	forerunners, err := backup.Forerunners(ctx, r.o.To, since, r.newest().restored.Cut)
+	if err != nil {
+		return err
+	}
+
+	var copied *tables.Backup
+	for _, forerunner := range forerunners {
+		// The source may have let go of its snapshot. A restore tells if it misses one.
+		if err := putTable(ctx, r.Copier, forerunner, copied, r.guard); err == nil {
+			copied = forerunner
+		} else if !errors.Is(err, ErrLoss) {
+			return err
+		}
+	}
+	return nil
+}
+
 // copyRestoreNotes copies what a restore of the source has left for its tables. A table may not have followed
 // that yet when the copy is promoted, and must then know which of its rows still count.
 func (r *round) copyRestoreNotes(ctx context.Context) error {
@@ -144,14 +172,19 @@ func (r *round) copyRestoreNotes(ctx context.Context) error {
 	g.SetLimit(r.o.Parallel)
 	for _, prefix := range r.newest().tables {
 		g.Go(func() error {
-			notes, err := tables.Bucket{Store: r.o.From, Cluster: r.cluster}.RestoreNotes(ctx, prefix, r.newest().restored.Cut)
+			notes, err := tables.Bucket{Store: r.o.From, Cluster: r.cluster}.RestoreNotes(ctx, prefix, 0, r.newest().restored.Cut)
 			if err != nil {
 				return r.transfer.sourceError(prefix, err)
 			}
 
 			for _, note := range notes {
-				// A table deletes a note that it has followed.
-				if err := r.transfer.copy(ctx, item{key: note.Key, size: note.Size}); err != nil && !errors.Is(err, ErrLoss) {
+				err := r.transfer.copy(ctx, noteItem(note.Key))
+				if hasVanished(err) { // A table deletes a note that it has followed.
+					continue
+				}
+				if errors.Is(err, ErrLoss) {
+					r.o.Say("%v. The copy does without it, and a drill tells whether that costs rows", err)
+				} else if err != nil {
 					return err
 				}
 			}
@@ -239,6 +272,10 @@ func replacesVersion(ctx context.Context, c *Copier, backup *tables.Backup) (boo
 
 func listItem(backup *tables.Backup) item {
 	return item{key: backup.ListKey(), size: unknownSize, check: checkBytes(backup.CheckList)}
+}
+
+func noteItem(key string) item {
+	return item{key: key, size: unknownSize, check: checkBytes(tables.CheckRestoreNote)}
 }
 
 func tableItem(backup *tables.Backup, o iceberg.Object) item {

@@ -72,10 +72,12 @@ func lost(err error) bool {
 // transfer moves single objects from the source to the copy, within the bounds of memory and bandwidth.
 type transfer struct {
 	from, to object.Store
-	memory   *semaphore.Weighted
-	buffers  sync.Pool
-	limiter  *rate.Limiter
-	piece    int
+	// role is what errors call from.
+	role    string
+	memory  *semaphore.Weighted
+	buffers sync.Pool
+	limiter *rate.Limiter
+	piece   int
 
 	// empty tells that the copy has only what is remembered, so that nothing needs to be asked for.
 	empty bool
@@ -89,7 +91,7 @@ type transfer struct {
 }
 
 func newTransfer(o Options) *transfer {
-	t := &transfer{from: o.From, to: o.To, memory: semaphore.NewWeighted(memoryBytes), limiter: rate.NewLimiter(rate.Inf, 0), piece: pieceBytes}
+	t := &transfer{from: o.From, to: o.To, role: "the source", memory: semaphore.NewWeighted(memoryBytes), limiter: rate.NewLimiter(rate.Inf, 0), piece: pieceBytes}
 	if o.BytesPerSecond > 0 {
 		t.piece = int(min(max(o.BytesPerSecond, pieceBytesMin), pieceBytes))
 		t.limiter = rate.NewLimiter(rate.Limit(o.BytesPerSecond), t.piece)
@@ -324,7 +326,7 @@ func (t *transfer) sourceError(key string, err error) error {
 	case lost(err):
 		return &lossError{key, err}
 	}
-	return fmt.Errorf("the source %s: %w", t.from, err)
+	return fmt.Errorf("%s %s: %w", t.role, t.from, err)
 }
 
 // remove deletes objects, and fails if any stays.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/schemalog"
 )
 
@@ -24,7 +25,9 @@ func (v *verifier) distrustSource(ctx context.Context) error {
 		return err
 	}
 
-	v.audit.shared = func(key string) bool { return schemalog.EntryNumber(v.cluster, key) <= common }
+	v.audit.shared = func(key string) bool {
+		return schemalog.EntryNumber(v.cluster, key) <= common && !tables.IsRestoreNote(key)
+	}
 	v.audit.unshared = otherHistory
 
 	// The source may list segments with Raft indexes that the copy's life has used for other entries.

@@ -1,0 +1,105 @@
+package lives
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object/memory"
+)
+
+// This file is about tables that need more than their newest version, since a restore takes them back.
+
+// createUpserts returns a partition of a new topic with an upsert table.
+func (s scene) createUpserts() *partitionLog {
+	s.createWith("rows", map[string]string{"retention.ms": "-1", settings.TableValues: "text", settings.TableMode: settings.ModeUpsert})
+	return s.history.topics[len(s.history.topics)-1].partitions[0]
+}
+
+// tableKeys returns those that have a text.
+func tableKeys(b *bucket, text string) []string {
+	return slices.DeleteFunc(keysIn(b, string(format.FolderTables)), func(key string) bool { return !strings.Contains(key, text) })
+}
+
+// copyBeforeATableGoesBack restores an earlier state, and makes a first copy before any broker has run.
+func (s scene) copyBeforeATableGoesBack() {
+	p := s.createUpserts()
+	s.addRows(p)
+	s.addRows(p)
+	wanted := time.Now()
+	s.addRows(p)
+	s.stop()
+
+	o := restore.Options{Store: s.bucket.Store, To: wanted}
+	plan, err := restore.Look(s.ctx, o)
+	s.must(err)
+	s.must(plan.Carry(s.ctx, o, 0))
+	s.must(s.round(restore.CopyOptions{}))
+}
+
+func TestACopyHasTheSnapshotThatATableGoesBackTo(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBeforeATableGoesBack()
+		second := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+		s.must(s.round(restore.CopyOptions{From: s.to.Store, To: second.Store}))
+
+		for _, copied := range []*bucket{s.to, second} {
+			if !s.drillPasses(copied.Store) {
+				s.failf("expected the drill to pass, found %v", s.plan(copied.Store).Gaps)
+			}
+
+			versions := tableKeys(copied, ".metadata.json")
+			for _, key := range versions[:len(versions)-1] {
+				copied.take(key)
+			}
+
+			plan, err := restore.Look(s.ctx, restore.Options{Store: copied.Store})
+			s.must(err)
+			if gaps := plan.Gaps; len(gaps) != 1 || !strings.Contains(gaps[0].Reason, "no snapshot") {
+				s.failf("expected a gap without the earlier of %v, found %v", versions, gaps)
+			}
+		}
+	})
+}
+
+// A promotion may abort a transaction whose rows the newest version has.
+func TestOnlyAFirstRoundCopiesTheRecentVersionsOfAnUpsertTable(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createUpserts()
+
+		for _, want := range []int{3, 4} {
+			for range 3 {
+				s.addRows(p)
+			}
+			s.must(s.round(restore.CopyOptions{}))
+
+			if versions := tableKeys(s.to, ".metadata.json"); len(versions) != want {
+				s.failf("expected %d versions, found %v", want, versions)
+			}
+		}
+	})
+}
+
+func TestWhatARestoreHasLeftForATableIsMissedAndMended(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBeforeATableGoesBack()
+		note := tableKeys(s.to, "/restored-")[0]
+
+		for _, name := range []string{"removed", "truncated"} {
+			harmed := s.duplicate(s.to)
+			harms[name](harmed, note, nil)
+			if name == "truncated" && s.drillPasses(harmed.Store) {
+				s.failf("the drill passes, and the table would stop at %s", note)
+			}
+
+			found, said := s.verify(s.bucket.Store, harmed.Store)
+			if !slices.Contains(harmed.Keys(), note) || !slices.Equal(harmed.read(note), s.to.read(note)) {
+				s.failf("expected --verify to mend a note that is %s, found %+v: %v", name, found, said.lines)
+			}
+		}
+	})
+}
