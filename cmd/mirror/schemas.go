@@ -177,8 +177,8 @@ func (s *schemas) tell(format string, args ...any) {
 
 // chosenSubjects lists those of the source that are to be copied, and tells of the others.
 func (s *schemas) chosenSubjects(ctx context.Context) ([]string, error) {
-	var all []string
-	if err := s.source.Do(ctx, http.MethodGet, "/subjects?deleted=true", nil, &all); err != nil {
+	all, err := listAll[string](ctx, s.source, "/subjects", true)
+	if err != nil {
 		return nil, err
 	}
 
@@ -240,11 +240,11 @@ func (s *schemas) survey(ctx context.Context) (map[schema.Place]client.Version, 
 // sourceVersions reads a subject from its end, until a version has the id that it had in the last survey.
 // A registry gives a number out again only once all higher ones are gone.
 func (s *schemas) sourceVersions(ctx context.Context, subject string) (found []client.Version, _ error) {
-	var all, live []int32
 	// In this order a version that is registered in between does not pass for a deleted one.
-	err := s.source.Do(ctx, http.MethodGet, client.Path(subject, "/versions?deleted=true"), nil, &all)
+	var live []int32
+	all, err := listAll[int32](ctx, s.source, client.Path(subject, "/versions"), true)
 	if err == nil {
-		err = s.source.Do(ctx, http.MethodGet, client.Path(subject, "/versions"), nil, &live)
+		live, err = listAll[int32](ctx, s.source, client.Path(subject, "/versions"), false)
 	}
 	if err := orGone(subject, err); err != nil {
 		return nil, err

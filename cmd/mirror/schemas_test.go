@@ -22,7 +22,8 @@ import (
 // testRegistry is a strict registry. Where canned has a path, it responds to a GET like another product.
 type testRegistry struct {
 	*client.Client
-	t *testing.T
+	t    *testing.T
+	host string
 }
 
 func startRegistry(t *testing.T, canned map[string]string) testRegistry {
@@ -48,7 +49,7 @@ func startRegistry(t *testing.T, canned map[string]string) testRegistry {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	return testRegistry{c, t}
+	return testRegistry{c, t, server.Listener.Addr().String()}
 }
 
 // expect sends "METHOD PATH [BODY]". The response, or else the code of the refusal, must contain want.

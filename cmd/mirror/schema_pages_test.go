@@ -1,0 +1,50 @@
+package mirror
+
+import (
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"testing"
+
+	"thermocline/cmd/cli"
+	"thermocline/cmd/registry/client"
+)
+
+// behindProxy returns the registry as one whose requests all get this parameter.
+func (r testRegistry) behindProxy(parameter, value string) testRegistry {
+	server := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(request *httputil.ProxyRequest) {
+		query := request.In.URL.Query()
+		query.Set(parameter, value)
+		request.SetURL(&url.URL{Scheme: "http", Host: r.host})
+		request.Out.URL.RawQuery = query.Encode()
+	}})
+	r.t.Cleanup(server.Close)
+
+	c, err := (&client.Address{URLs: server.URL}).Open(&cli.Cluster{})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(c.Close)
+
+	r.Client = c
+	return r
+}
+
+func TestSchemasBeyondTheFirstPageOfAListAreCopied(t *testing.T) {
+	for name, forced := range map[string][2]string{"the lists are cut off": {"limit", "2"}, "the offset is ignored": {"offset", "0"}} {
+		t.Run(name, func(t *testing.T) {
+			m := newMigration(t, nil)
+			for _, subject := range []string{"a", "b", "c"} {
+				m.source.expect("POST /subjects/"+subject+"/versions "+intSchema, `"id"`)
+			}
+			m.source.expect("POST /subjects/a/versions "+longSchema, `"id"`)
+			m.source.expect(`POST /subjects/a/versions {"schema":"\"double\""}`, `"id"`)
+			m.source = m.source.behindProxy(forced[0], forced[1])
+
+			m.expect(m.start(false), "")
+			m.expect(m.start(true), "")
+			m.target.expect("GET /subjects", `["a","b","c"]`)
+			m.target.expect("GET /subjects/a/versions", "[1,2,3]")
+		})
+	}
+}
