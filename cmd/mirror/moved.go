@@ -81,12 +81,20 @@ func (p *movedPair) check(ctx context.Context, source, target *cluster) error {
 	const remedy = "publish those records here, and then delete them in the source or leave the topic out (--exclude)"
 
 	anew, err := p.isMadeAnew(ctx, source, target)
+	displaced := int64(-1)
+	if err == nil && !anew {
+		displaced, err = p.findDisplaced(ctx, source, target)
+	}
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("it was cut over before, and cannot be compared (--exclude leaves it out): %w", err)
 	case anew:
 		return stuck(fmt.Sprintf("it was cut over before, and the source has another log now, with the offsets %d to %d, as when a producer makes the topic anew: %s",
 			p.from.start, p.from.end-1, remedy))
+	case displaced >= 0:
+		return stuck(fmt.Sprintf("it was cut over before, and the source has a record or a commit at offset %d, where the cut-over has aborted a transaction here. "+
+			"So only the source has that record, or that transaction's: %s", displaced, remedy))
 	case p.from.end > p.to.end:
 		return stuck(fmt.Sprintf("it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, %s. Else %s",
 			max(p.to.end, p.from.start), p.from.end-1, startAnew, remedy))
@@ -115,7 +123,7 @@ func (p *movedPair) isMadeAnew(ctx context.Context, source, target *cluster) (bo
 		if err != nil {
 			return false, err
 		}
-		if ours == "" || ours == anyMarker {
+		if ours == "" || isMarker(ours) {
 			continue
 		}
 
@@ -125,7 +133,35 @@ func (p *movedPair) isMadeAnew(ctx context.Context, source, target *cluster) (bo
 	return false, nil
 }
 
-const anyMarker = "marker"
+// findDisplaced returns the first offset at which the source has a record or a commit, and the copy one of the abort
+// markers that a cut-over has put at its end. It returns -1 if there is none.
+func (p *movedPair) findDisplaced(ctx context.Context, source, target *cluster) (first int64, _ error) {
+	first = -1
+
+	for offset := min(p.from.end, p.to.end) - 1; offset >= max(p.from.start, p.to.start); offset-- {
+		ours, err := target.recordAt(ctx, &p.to, offset)
+		if err != nil || ours != otherMarker {
+			return first, err
+		}
+
+		theirs, err := source.recordAt(ctx, &p.from, offset)
+		if err != nil {
+			return first, err
+		}
+		if theirs != "" && theirs != otherMarker {
+			first = offset
+		}
+	}
+	return first, nil
+}
+
+// These are the texts of markers. One that compaction has emptied has no text.
+const (
+	commitMarker = "commit"
+	otherMarker  = "marker"
+)
+
+func isMarker(text string) bool { return text == commitMarker || text == otherMarker }
 
 // recordAt returns a text by which to compare a record. It is empty where compaction has left nothing.
 func (c *cluster) recordAt(ctx context.Context, l *log, offset int64) (text string, _ error) {
@@ -134,8 +170,11 @@ func (c *cluster) recordAt(ctx context.Context, l *log, offset int64) (text stri
 	if b == nil {
 		return "", err
 	}
+	if commit, ends := b.EndsTransaction(); commit && ends {
+		return commitMarker, nil
+	}
 	if b.IsControl() {
-		return anyMarker, nil
+		return otherMarker, nil
 	}
 
 	err = batch.Iterate(b, func(r batch.Record) bool {

@@ -165,3 +165,31 @@ func TestCutOverLooksBehindTheMarkerThatEndsACopy(t *testing.T) {
 	fill("after")
 	m.refuses("the source has another log now")
 }
+
+func TestCutOverNamesWhatTheSourceHasInThePlaceOfAForcedAbort(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+
+	forced := func(topic string) *kgo.Client {
+		m.create(topic, 1)
+		job := m.runningProducer(topic)
+		m.mustMirror("--once")
+		m.mustMirror("--cut-over", "--force", "--topics", topic)
+		return job
+	}
+
+	must(t, forced("aborted").EndTransaction(m.ctx, kgo.TryAbort))
+	m.committed(m.from, "aborted", 2)
+	m.mustMirror("--verify")
+
+	must(t, forced("committed").EndTransaction(m.ctx, kgo.TryCommit))
+	m.committed(m.from, "committed", 2)
+	m.refuses("committed/0: it was cut over before, and the source has a record or a commit at offset 1")
+	m.trim(m.source, "committed", 2)
+
+	forced("written")
+	must(t, m.send(m.client(m.from), "written", 1))
+	m.refuses("written/0: it was cut over before, and the source has a record or a commit at offset 1")
+	m.mustMirror("--verify", "--exclude=written")
+}
