@@ -70,11 +70,15 @@ func (m *mirror) passAbandoned(ctx context.Context, pairs []*pair) {
 
 	stable, _ := m.source.ListCommittedOffsets(ctx, slices.Compact(topics)...) // Without a response a transaction stays open.
 	for _, p := range pairs {
-		if there, listed := stable.Lookup(p.from.topic, p.from.partition); listed && there.Err == nil && p.to.end == p.from.end {
-			p.abandoned = there.Offset == p.from.end
-			p.stable = max(p.stable, min(there.Offset, p.to.end))
-			p.open = !p.abandoned
+		there, listed := stable.Lookup(p.from.topic, p.from.partition)
+		if !listed || there.Err != nil {
+			continue
 		}
+
+		// This holds for a copy that is behind too, as it always is while producers run.
+		p.stable = max(p.stable, min(there.Offset, p.to.end))
+		p.abandoned = p.to.end == p.from.end && there.Offset == p.from.end
+		p.open = !p.abandoned
 	}
 }
 

@@ -1,10 +1,12 @@
 package faults_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,9 +16,9 @@ import (
 	"thermocline/localstack/processes"
 )
 
-// The restore aborts two transactions without a marker for that: one has lost a part, and one was open.
-func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
-	t.Parallel()
+// restoredMigration has a source whose restore has aborted two transactions in the topic "kept", without a marker for that.
+// One has lost a part, and one was open.
+func restoredMigration(t *testing.T, restoreFlags ...string) *migration {
 	single := func(o *processes.Options) { o.Brokers = 1 }
 	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "2", "tiering.segment.ms": "10m", "restore.age.ms": "1s"}
 	to, ctx := cluster(t, alone, single)
@@ -43,11 +45,18 @@ func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
 	must(t, errors.Join(from.Brokers[0].Kill(), os.RemoveAll(from.DataDir(0))))
 
 	// It reports a gap if a snapshot has happened to show the records that are lost.
-	if out, err := faults.CLI(ctx, binary, "restore", "--from", from.StoreURL(), "--quiet", "1s"); err != nil && !strings.Contains(out, "GAP") {
+	restore := append([]string{"restore", "--from", from.StoreURL(), "--quiet", "1s"}, restoreFlags...)
+	if out, err := faults.CLI(ctx, binary, restore...); err != nil && !strings.Contains(out, "GAP") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	must(t, errors.Join(from.RestartBroker(0), from.WaitReady(ctx)))
-	must(t, m.client(m.from).ProduceSync(ctx, &kgo.Record{Topic: "kept", Value: []byte("last")}).FirstErr())
+	return m
+}
+
+func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
+	t.Parallel()
+	m := restoredMigration(t)
+	must(t, m.client(m.from).ProduceSync(m.ctx, &kgo.Record{Topic: "kept", Value: []byte("last")}).FirstErr())
 
 	m.mustMirror("--once", "--topics", "kept")
 	m.mustMirror("--verify", "--topics", "kept")
@@ -56,7 +65,7 @@ func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
 	offsets := func(at []string) (all []int64) {
 		cl := m.client(at, kgo.ConsumeTopics("kept"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 		for last := false; !last; {
-			fetches := cl.PollFetches(ctx)
+			fetches := cl.PollFetches(m.ctx)
 			must(t, fetches.Err())
 			for r := range fetches.RecordsAll() {
 				all, last = append(all, r.Offset), strings.HasPrefix(string(r.Value), "last")
@@ -66,5 +75,36 @@ func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
 	}
 	if theirs, ours := offsets(m.from), offsets(m.to); len(theirs) != 2 || !slices.Equal(theirs, ours) {
 		t.Errorf("expected the two records outside of transactions, found the offsets %v in the source and %v in the target", theirs, ours)
+	}
+}
+
+func TestCutOverFromARestoredClusterAsksWhileProducersRun(t *testing.T) {
+	t.Parallel()
+	m := restoredMigration(t, "--skip-offsets")
+	m.mustMirror("--once", "--topics", "kept")
+
+	// Several producers leave no lull in which the copy is level with the source.
+	running, stop := context.WithCancel(m.ctx)
+	var producers sync.WaitGroup
+	for range 8 {
+		producer := m.client(m.from)
+		must(t, m.send(producer, "kept", 1))
+		producers.Go(func() {
+			for running.Err() == nil {
+				if err := m.send(producer, "kept", 1); err != nil {
+					t.Error(err)
+					return
+				}
+			}
+		})
+	}
+
+	// Nobody answers, so it ends at its question.
+	out, err := m.mirror(m.ctx, "--cut-over", "--ask", "--topics", "kept")
+	stop()
+	producers.Wait()
+
+	if !strings.Contains(out, "stop the producers and consumers now") || strings.Contains(out, "a transaction is open") {
+		t.Fatalf("expected the question without a wait, found %v: %s", err, out)
 	}
 }
