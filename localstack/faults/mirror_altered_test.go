@@ -3,6 +3,9 @@ package faults_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -192,4 +195,19 @@ func TestCutOverNamesWhatTheSourceHasInThePlaceOfAForcedAbort(t *testing.T) {
 	must(t, m.send(m.client(m.from), "written", 1))
 	m.refuses("written/0: it was cut over before, and the source has a record or a commit at offset 1")
 	m.mustMirror("--verify", "--exclude=written")
+}
+
+func TestMirrorSaysThatItCopiesNoSchemasAfterTheCutOver(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	m.mustMirror("--cut-over", "--quiet-for=0")
+
+	registry := httptest.NewServer(http.NotFoundHandler())
+	defer registry.Close()
+
+	out, err := m.mirror(m.ctx, "--once", "--from-registry", registry.URL, "--registry", registry.URL)
+	if err != nil || !strings.Contains(out, "this run copies no schemas") {
+		t.Fatalf("expected a warning, found %v: %s", err, out)
+	}
 }
