@@ -90,6 +90,7 @@ type (
 		Term   uint64 `json:"term"`
 		// Of the same version of the row: older binaries do without.
 		InSync []BrokerID `json:"insync,omitempty"`
+		Closed bool       `json:"closed,omitempty"`
 	}
 	snapshotRow struct {
 		V      int    `json:"v"`
@@ -282,7 +283,7 @@ func (m replicaRow) replica() Replica {
 }
 
 func encodeHint(h LeaderHint) []byte {
-	return encodeJSON(hintRow{V: jsonVersion, Broker: int32(h.Broker), Term: h.Term, InSync: h.InSync})
+	return encodeJSON(hintRow{V: jsonVersion, Broker: int32(h.Broker), Term: h.Term, InSync: h.InSync, Closed: h.Closed})
 }
 
 func decodeHint(r Row) (LeaderHint, error) {
@@ -294,7 +295,7 @@ func decodeHint(r Row) (LeaderHint, error) {
 	if err := decodeJSON(r, &row); err != nil {
 		return LeaderHint{}, err
 	}
-	return LeaderHint{Shard: ShardID(id), Broker: BrokerID(row.Broker), Term: row.Term, InSync: row.InSync}, nil
+	return LeaderHint{Shard: ShardID(id), Broker: BrokerID(row.Broker), Term: row.Term, InSync: row.InSync, Closed: row.Closed}, nil
 }
 
 func encodeSnapshot(p SnapshotPointer) []byte {

@@ -199,11 +199,13 @@ type LeaderHint struct {
 	// InSync are the brokers of the in-sync set, in order; nil if the leader keeps none.
 	// It is for display: what proves anything is in the object store.
 	InSync []BrokerID
+	// Closed tells that the shard has closed for a promotion. It has brokers ask the object store, which decides that.
+	Closed bool
 }
 
 // Equal tells whether two hints say the same.
 func (h LeaderHint) Equal(o LeaderHint) bool {
-	return h.Shard == o.Shard && h.Broker == o.Broker && h.Term == o.Term && slices.Equal(h.InSync, o.InSync)
+	return h.Shard == o.Shard && h.Broker == o.Broker && h.Term == o.Term && slices.Equal(h.InSync, o.InSync) && h.Closed == o.Closed
 }
 
 // SnapshotPointer names the newest snapshot of a shard in the object store.

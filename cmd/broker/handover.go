@@ -95,8 +95,7 @@ func (s forClients) Commit(ctx context.Context, t metadata.Txn) (int64, error) {
 // whyRefused also goes by the shards. A broker that reaches no store learns of a handover only when their leaders close them.
 func (s forClients) whyRefused(ctx context.Context) error {
 	whyClosed := s.b.whyClosed()
-	isClosed := func(r *replica.Replica) bool { return partition.ClosedFor(r.State()) != 0 }
-	if why := whyClosed(); why != nil || s.b.replicas == nil || !slices.ContainsFunc(s.b.replicas.All(), isClosed) {
+	if why := whyClosed(); why != nil || !s.knowsClosedShard() {
 		return why
 	}
 
@@ -107,6 +106,19 @@ func (s forClients) whyRefused(ctx context.Context) error {
 		return fmt.Errorf("this site takes no writes: its shards have closed for a promotion, and its store does not say whether that still holds: %w", err)
 	}
 	return whyClosed()
+}
+
+// knowsClosedShard goes by the leaders' hints, and by this broker's replicas, since a leader of 0.3.0 does not say so.
+func (s forClients) knowsClosedShard() bool {
+	cluster := s.b.view.Cluster()
+	for _, row := range cluster.Shards {
+		if hint, _ := cluster.Leader(row.ID); hint.Closed {
+			return true
+		}
+	}
+
+	isClosed := func(r *replica.Replica) bool { return partition.ClosedFor(r.State()) != 0 }
+	return s.b.replicas != nil && slices.ContainsFunc(s.b.replicas.All(), isClosed)
 }
 
 // closedError has an error code on which administrators' tools show its text at once.
@@ -158,6 +170,7 @@ func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
 	}
 
 	_, err = r.Do(ctx, shard.ClassSystem, &partition.Close{Token: h.ClosesFor()})
+	r.RenewHint()
 	return err
 }
 

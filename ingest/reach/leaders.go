@@ -21,6 +21,7 @@ type ledShard struct {
 	Broker metadata.BrokerID   `json:"broker"`
 	Term   uint64              `json:"term"`
 	InSync []metadata.BrokerID `json:"in_sync"`
+	Closed bool                `json:"closed,omitempty"`
 }
 
 // LeadersResponse tells another broker of the shards that are led here.

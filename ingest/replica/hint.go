@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
 
@@ -34,6 +35,7 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 				}
 				mine.InSync = now
 			}
+			mine.Closed = partition.ClosedFor(r.State()) != 0
 			if !view.StoredLeader(r.ID).Equal(mine) {
 				err := metadata.WriteHint(ctx, store, mine)
 				if err != nil && !errors.Is(err, metadata.ErrFenced) && ctx.Err() == nil {
@@ -46,9 +48,18 @@ func Hint(view *metadata.View, store metadata.Store, self metadata.BrokerID) Dut
 				return
 			case <-rows.C:
 			case <-changed:
+			case <-r.hintOutdated:
 			case <-again:
 			}
 		}
+	}
+}
+
+// RenewHint has the leader write its hint again, since the shard has closed or opened. It does not block.
+func (r *Replica) RenewHint() {
+	select {
+	case r.hintOutdated <- struct{}{}:
+	default:
 	}
 }
 
@@ -73,6 +84,7 @@ func (s *Replicas) Hints() (hints []metadata.LeaderHint) {
 		}
 
 		hint := metadata.LeaderHint{Shard: r.ID, Broker: s.o.Broker, Term: l.Term, InSync: r.InSyncBrokers(c.Shard(r.ID))}
+		hint.Closed = partition.ClosedFor(r.State()) != 0
 		if former, _ := c.Leader(r.ID); hint.InSync == nil {
 			hint.InSync = inheritedInSync(former.InSync, s.o.Broker)
 		}

@@ -29,6 +29,8 @@ type Replica struct {
 	work   sync.WaitGroup
 	// leaderChanges counts changes of leader that the replica has seen.
 	leaderChanges atomic.Int64
+	// hintOutdated wakes the duty Hint.
+	hintOutdated chan struct{}
 }
 
 // State is the shard's partitions.

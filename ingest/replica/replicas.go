@@ -206,7 +206,7 @@ func (s *Replicas) start(ctx context.Context, row *metadata.Shard) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	r := &Replica{Runner: runner, ID: row.ID, Log: log, set: set, cancel: cancel}
+	r := &Replica{Runner: runner, ID: row.ID, Log: log, set: set, cancel: cancel, hintOutdated: make(chan struct{}, 1)}
 	r.countLeaders(s.led)
 	s.mu.Lock()
 	s.byID[r.ID] = r
