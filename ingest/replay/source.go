@@ -272,6 +272,7 @@ func find(ctx context.Context, store object.Store, cut *format.Cut, row *metadat
 func collect(plan *restore.Plan, store object.Store, name string, id metadata.TopicID) (*Topic, error) {
 	t := &Topic{Name: name, ID: id, Cluster: plan.Cluster, gapped: map[int32]bool{}, terms: map[uint32]uint64{}}
 	lenders, named := map[uint32]*format.Manifest{}, map[int32]bool{}
+	committed := plan.CommittedWithoutMarkers()
 	for _, s := range plan.Shards {
 		lenders[s.ID] = s.State.Manifest()
 		t.terms[s.ID] = s.State.Status().Term
@@ -280,7 +281,7 @@ func collect(plan *restore.Plan, store object.Store, name string, id metadata.To
 				continue
 			}
 			if v, ok := s.State.View(k); ok {
-				t.add(&v, lenders)
+				t.add(&v, lenders, committed)
 			}
 		}
 		for _, l := range s.Lost {
@@ -310,16 +311,21 @@ func collect(plan *restore.Plan, store object.Store, name string, id metadata.To
 	return t, nil
 }
 
-func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest) {
+// add takes a partition in. committed are the producers whose unended transactions count all the same.
+func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest, committed map[int64]bool) {
 	if len(t.Config) == 0 {
 		t.Config = v.Config
 	}
+
+	unended := v.Aborted(v.LogStart, v.TieredEnd) // to a revived state all of them are aborted
+	unended = slices.DeleteFunc(slices.Clone(unended), func(a format.AbortedTransaction) bool { return committed[a.ProducerID] })
+
 	t.Partitions = append(t.Partitions, Partition{
 		Number: v.Key.Partition,
 		Partition: index.Partition{
 			Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Cleaned: v.GapsBelow(), Loans: v.Loans, Lenders: lenders,
 		},
-		Unended: v.Aborted(v.LogStart, v.TieredEnd), // to a revived state all of them are aborted
+		Unended: unended,
 	})
 }
 

@@ -301,7 +301,7 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 	unsettled := checkClosed(plan, h.ClosesFor())
 	complete = unsettled == nil || errors.Is(unsettled, errTelling)
 
-	known := highestEnds(plan)
+	known, committed := highestEnds(plan), plan.CommittedWithoutMarkers()
 	for _, s := range plan.Shards {
 		for _, k := range s.State.Keys() {
 			v, served := s.State.View(k)
@@ -314,7 +314,7 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 			unended := partition.StoredOf(s.State).Abandoned(k)
 			aborted = slices.DeleteFunc(aborted, func(a format.AbortedTransaction) bool {
 				return slices.ContainsFunc(unended, func(u format.AbortedTransaction) bool {
-					return u.ProducerID == a.ProducerID && u.FirstOffset == a.FirstOffset
+					return u.ProducerID == a.ProducerID && u.FirstOffset == a.FirstOffset && !committed[u.ProducerID]
 				})
 			})
 

@@ -252,22 +252,40 @@ func checkClosed(p *Plan, token uint64) error {
 		}
 	}
 
-	var telling bool
+	if len(untoldCommits(p)) > 0 {
+		return errTelling
+	}
+	return nil
+}
+
+// untoldCommits returns the producers whose last transaction is committed, and may lack markers.
+func untoldCommits(p *Plan) map[int64]bool {
+	producers := map[int64]bool{}
 	for _, s := range p.Shards {
 		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
 			if slot >= journal.FirstTransactions {
 				_, verdicts := txn.Retire(records)
-				for _, v := range verdicts {
-					telling = telling || v.Telling
+				for producer, v := range verdicts {
+					if v.Telling {
+						producers[producer] = true
+					}
 				}
 			}
 			return nil
 		})
 	}
-	if telling {
-		return errTelling
+	return producers
+}
+
+// CommittedWithoutMarkers returns the producers whose unended transactions count as committed, in a plan of Read.
+//
+// A producer has its response once the coordinator has decided. If a shard closes before the marker comes, that never
+// does. Only in a cluster that has closed are the snapshots of one moment: elsewhere an unended transaction may be a later one.
+func (p *Plan) CommittedWithoutMarkers() map[int64]bool {
+	if len(p.Shards) == 0 || !errors.Is(checkClosed(p, p.Shards[0].closedFor), errTelling) {
+		return nil
 	}
-	return nil
+	return untoldCommits(p)
 }
 
 // endOpenTransactions is endTransactions for a cluster that has closed. Each committed transaction has

@@ -8,6 +8,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/replica"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/wal/shard"
@@ -21,7 +22,7 @@ func (u *Upkeep) Compact(ctx context.Context, r *replica.Replica, _ uint64) {
 	led := compacted{r.State(), r, u.o.Sealer}
 	compaction.Run(ctx, compaction.Options{
 		Shard: led, Seal: led.seal, Store: u.o.Reader, Turn: u.round, Stats: &u.Stats.Compaction, Logger: r.Log, Now: u.calendar.now,
-		ID: r.ID, Others: others{&u.o, r}, Topic: u.topic,
+		ID: r.ID, Others: others{&u.o, r}, Topic: u.topicUnlessClosed,
 		Tables: compaction.Tables{Reached: u.Tables.Reached, Stored: u.o.Reader.Stored},
 		Limits: func() compaction.Limits {
 			v := u.o.Settings.Values()
@@ -29,6 +30,14 @@ func (u *Upkeep) Compact(ctx context.Context, r *replica.Replica, _ uint64) {
 				BytesPerSecond: v.Float("log.cleaner.io.max.bytes.per.second")}
 		},
 	})
+}
+
+// topicUnlessClosed keeps compaction from a replaced site's tombstones: an export must have them.
+func (u *Upkeep) topicUnlessClosed(id metadata.TopicID) (settings.Topic, bool) {
+	if u.closed() {
+		return settings.Topic{}, false
+	}
+	return u.topic(id)
 }
 
 // compacted is a shard as compaction sees it.

@@ -20,7 +20,7 @@ func (u *Upkeep) Retain(ctx context.Context, r *replica.Replica, _ uint64) {
 	changes := u.o.View.Subscribe()
 	defer changes.Close()
 	retention.Run(ctx, retention.Options{
-		Shard: retained{r.State(), r}, Store: u.o.Reader, Limits: u.keeps, Reached: u.Tables.Reached,
+		Shard: retained{r.State(), r}, Store: u.o.Reader, Limits: u.keepsUnlessClosed, Reached: u.Tables.Reached,
 		Every:   func() time.Duration { return u.o.Settings.Values().Millis("log.retention.check.interval.ms") },
 		Changed: changes.C, Stats: &u.Stats.Retention, Logger: r.Log, Now: u.calendar.now,
 	})
@@ -37,6 +37,14 @@ func (u *Upkeep) Limits(id metadata.TopicID) (retention.Limits, bool) { return u
 func (u *Upkeep) keeps(id metadata.TopicID) (retention.Limits, bool) {
 	t, known := u.topic(id)
 	return retention.Limits{Age: t.RetentionMs, Bytes: t.RetentionBytes, Ahead: t.TimestampAfterMax}, known && t.Deletes
+}
+
+// keepsUnlessClosed is for the first seconds of a term. After those, a replaced site's shards refuse retention themselves.
+func (u *Upkeep) keepsUnlessClosed(id metadata.TopicID) (retention.Limits, bool) {
+	if u.closed() {
+		return retention.Limits{}, false
+	}
+	return u.keeps(id)
 }
 
 // retained is a shard as retention sees it.

@@ -45,6 +45,8 @@ type Options struct {
 	Snapshot func(context.Context, metadata.ShardID) (*partition.Set, error)
 	// Full tells whether the bucket is full; nil: it never is.
 	Full func() bool
+	// Closed tells whether a second site takes the cluster's place; nil: none does.
+	Closed func() bool
 	// StoreMoved makes each shard's first scrub due at once.
 	StoreMoved bool
 	// DeleteDelay is how long what nothing refers to is kept all the same.
@@ -87,6 +89,9 @@ type Stats struct {
 func New(o Options) *Upkeep {
 	return &Upkeep{o: o, calendar: calendar{store: o.Store, log: o.Logger}, round: make(chan struct{}, 1)}
 }
+
+// closed tells that no record may be removed, since the site that takes this one's place may lack it.
+func (u *Upkeep) closed() bool { return u.o.Closed != nil && u.o.Closed() }
 
 // topic tells the settings in force of a topic; false if it is not known.
 func (u *Upkeep) topic(id metadata.TopicID) (settings.Topic, bool) {
