@@ -257,7 +257,7 @@ func (s *Shard) look(ctx context.Context, o *Options, latest uint64) error {
 		return err
 	}
 	if s.uploaded > max(stored.Stored, end) {
-		o.Say("shard %d: the store has segments up to Raft index %d, but lacks one after index %d: new records will take the offsets of those beyond it. "+
+		o.Say("shard %d: the store has segments up to Raft index %d, but lacks one after index %d: unless offsets are skipped, new records will take the offsets of those beyond it. "+
 			"If a backup of the bucket has that segment, put it back first", s.Row.ID, s.uploaded, stored.Stored)
 	}
 	pointer, _ := o.View.SnapshotPointer(s.Row.ID)
