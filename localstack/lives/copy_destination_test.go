@@ -8,6 +8,7 @@ import (
 
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 )
@@ -83,5 +84,20 @@ func TestVerifyDoesNotCallAFailingCopyTheSource(t *testing.T) {
 
 		_, err := s.copier(restore.CopyOptions{To: failing}).Verify(s.ctx)
 		s.expect(err, faulty.ErrAway, "the store "+failing.String())
+	})
+}
+
+func TestVerifyRefusesAStoreThatTheClusterHasLeft(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		mark, err := marker.Read(s.ctx, s.bucket.Store)
+		s.must(err)
+		mark.MovedTo = "s3://elsewhere"
+		s.must(marker.Write(s.ctx, s.bucket.Store, mark))
+
+		_, err = s.copier(restore.CopyOptions{}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "s3://elsewhere")
 	})
 }

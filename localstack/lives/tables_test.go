@@ -20,6 +20,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
 )
 
 // tableLog gives the tables' writer the records of the cluster that runs.
@@ -162,5 +163,18 @@ func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
 		if took := time.Since(began); took > 2*count*latency {
 			s.failf("expected less than two requests' time for each table, found %v", took)
 		}
+	})
+}
+
+func TestACopyOfACopyMissesAWholeTable(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.addRows(s.createTable())
+		s.must(s.round(restore.CopyOptions{}))
+		for _, key := range keysIn(s.to, string(format.FolderTables)) {
+			s.to.take(key)
+		}
+
+		err := s.round(restore.CopyOptions{From: s.to.Store, To: memory.New(memory.Options{})})
+		s.expect(err, nil, "of the table in")
 	})
 }
