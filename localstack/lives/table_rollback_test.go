@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -32,13 +33,16 @@ func (s scene) copyBeforeATableGoesBack() {
 	s.addRows(p)
 	wanted := time.Now()
 	s.addRows(p)
+	s.sleep(time.Minute)
 	s.stop()
 
 	o := restore.Options{Store: s.bucket.Store, To: wanted}
 	plan, err := restore.Look(s.ctx, o)
 	s.must(err)
 	s.must(plan.Carry(s.ctx, o, 0))
-	s.must(s.round(restore.CopyOptions{}))
+
+	// Only the restore makes the earlier versions count, since they are not recent.
+	s.must(s.round(restore.CopyOptions{Keep: time.Minute}))
 }
 
 func TestACopyHasTheSnapshotThatATableGoesBackTo(t *testing.T) {
@@ -77,6 +81,9 @@ func TestOnlyAFirstRoundCopiesTheRecentVersionsOfAnUpsertTable(t *testing.T) {
 			}
 			s.must(s.round(restore.CopyOptions{}))
 
+			if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
+				s.failf("expected nothing to repair, found %+v: %v", found, said.lines)
+			}
 			if versions := tableKeys(s.to, ".metadata.json"); len(versions) != want {
 				s.failf("expected %d versions, found %v", want, versions)
 			}
@@ -100,6 +107,40 @@ func TestWhatARestoreHasLeftForATableIsMissedAndMended(t *testing.T) {
 			if !slices.Contains(harmed.Keys(), note) || !slices.Equal(harmed.read(note), s.to.read(note)) {
 				s.failf("expected --verify to mend a note that is %s, found %+v: %v", name, found, said.lines)
 			}
+		}
+	})
+}
+
+func TestVerifyMendsTheVersionThatATableGoesBackTo(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBeforeATableGoesBack()
+		s.harmed = func(key string) bool { return format.LayoutOf(key).Folder == format.FolderTables }
+
+		s.must(s.harmEach(s.to, s.to, "", func(harmed *bucket, _ string) error {
+			if found, said := s.verify(s.bucket.Store, harmed.Store); !s.drillPasses(harmed.Store) {
+				return fmt.Errorf("the drill fails after --verify has found %+v: %v", found, said.lines)
+			}
+			return nil
+		}))
+	})
+}
+
+func TestAYoungCopyKeepsTheRecentVersionsOfATable(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createUpserts()
+		s.addRows(p)
+		s.addRows(p)
+		checkpoints := keysIn(s.bucket, string(format.FolderCheckpoints))
+		for _, key := range checkpoints[:len(checkpoints)-1] {
+			s.bucket.take(key)
+		}
+
+		for range 2 {
+			s.must(s.round(restore.CopyOptions{}))
+			s.checkpoint()
+		}
+		if versions := tableKeys(s.to, ".metadata.json"); len(versions) != 2 {
+			s.failf("expected 2 versions, found %v", versions)
 		}
 	})
 }

@@ -24,6 +24,8 @@ type Backup struct {
 	v      *Version
 	// listed is its metadata file as the store has listed it.
 	listed object.Info
+	// superseded tells that it is copied beside a later version.
+	superseded bool
 }
 
 // Outliving returns the prefixes of the tables that outlive their topics' records.
@@ -74,52 +76,6 @@ func backupOf(b Bucket, prefix string, v *Version, file object.Info) *Backup {
 
 	v.Snapshots, v.File = []iceberg.Snapshot{*v.Current()}, nil
 	return &Backup{bucket: b, prefix: prefix, v: v, listed: file}
-}
-
-// Forerunners returns the earlier versions of an upsert table that a restore may go back to, the oldest first. A row that does not
-// return has replaced another, which only those have. They reach back to before a time, in Unix milliseconds, unless the table has yet
-// to follow the restore from a checkpoint. Those that a second store has, or is beyond, are left out.
-func (b *Backup) Forerunners(ctx context.Context, second object.Store, since int64, restore uint64) (earlier []*Backup, _ error) {
-	if b.v.Restore < restore {
-		since = 0
-	}
-	if b.v.Mode == "" || b.v.UpdatedMilli <= since {
-		return nil, nil
-	}
-
-	copied, _, err := Bucket{Store: second}.newest(ctx, b.prefix)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", second, err)
-	}
-	all, err := b.bucket.backups(ctx, b.prefix)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", b.bucket.Store, err)
-	}
-
-	for position, file := range slices.Backward(all.files) {
-		if number := all.number(file); number >= b.v.Version || number <= copied {
-			continue
-		}
-
-		v, err := all.at(ctx, position)
-		if Damaged(err) || errors.Is(err, object.ErrNotFound) {
-			continue // A still earlier one serves too.
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", b.bucket.Store, err)
-		}
-		if v.UUID != b.v.UUID || v.Current() == nil {
-			break
-		}
-
-		earlier = append(earlier, backupOf(b.bucket, b.prefix, v, file))
-		if v.UpdatedMilli <= since {
-			break
-		}
-	}
-
-	slices.Reverse(earlier)
-	return earlier, nil
 }
 
 // Followed is the checkpoint of the last restore that the table has followed, or 0.
@@ -230,14 +186,14 @@ func (b *Backup) Kept(ctx context.Context) (bool, error) {
 	return slices.ContainsFunc(now.Snapshots, func(s iceberg.Snapshot) bool { return s.ID == b.v.Current().ID }), nil
 }
 
-// Commit has put write the metadata file, which must be created only, and then the version hint.
+// Commit has put write the metadata file, which must be created only, and then the hint at the newest version.
 func (b *Backup) Commit(put func(key string, body []byte, createOnly bool) error) error {
 	file, err := b.v.Encode()
 	if err != nil {
 		return err
 	}
 
-	if err := put(b.MetadataKey(), file, true); err != nil {
+	if err := put(b.MetadataKey(), file, true); err != nil || b.superseded {
 		return err
 	}
 	return put(b.prefix+hintName, fmt.Append(nil, b.v.Version), false)

@@ -49,6 +49,8 @@ type inventory struct {
 	lacks func(format string, args ...any)
 	// noTable is called for a table of which the store has no readable version. damage is nil if it has none at all.
 	noTable func(ctx context.Context, prefix string, damage error) error
+	// earlierVersions, if set, is called with each table's newest version. Only another store can tell which earlier ones there should be.
+	earlierVersions func(ctx context.Context, newest *tables.Backup, restore uint64) error
 
 	group *errgroup.Group
 	// tiered has the snapshots that were checked, with what shard has returned. seen has the other objects, at
@@ -321,8 +323,8 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, versions[prefix])
 		switch {
 		case backup != nil:
-			if err = v.restoreNotes(ctx, backup, cluster.Restored.Cut); err == nil {
-				err = v.table(ctx, backup)
+			if err = v.table(ctx, backup); err == nil {
+				err = v.wayBack(ctx, backup, cluster.Restored.Cut)
 			}
 		case err == nil || tables.Damaged(err):
 			err = v.noTable(ctx, prefix, err)
@@ -335,6 +337,14 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 		}
 	}
 	return nil
+}
+
+// wayBack checks what a table needs if a restore takes it back. restore is the checkpoint of the last one.
+func (v *inventory) wayBack(ctx context.Context, backup *tables.Backup, restore uint64) error {
+	if err := v.restoreNotes(ctx, backup, restore); err != nil || v.earlierVersions == nil {
+		return err
+	}
+	return v.earlierVersions(ctx, backup, restore)
 }
 
 // restoreNotes checks what the restores up to a checkpoint have left for a table that has yet to follow them.

@@ -104,7 +104,7 @@ func copyTables(ctx context.Context, r *round) error {
 	g.SetLimit(r.o.Parallel)
 	for _, backup := range r.tables {
 		g.Go(func() error {
-			if err := r.copyForerunners(ctx, backup); err != nil {
+			if err := r.copyEarlierVersions(ctx, backup); err != nil {
 				return err
 			}
 
@@ -129,30 +129,6 @@ func copyTables(ctx context.Context, r *round) error {
 			r.next.Tables[prefix] = backup.Version()
 		} else if version := recordedVersion(r, prefix); version > 0 {
 			r.next.Tables[prefix] = version
-		}
-	}
-	return nil
-}
-
-// copyForerunners gives a table that is new in the copy its recent versions. Later rounds leave such versions behind by themselves.
-func (r *round) copyForerunners(ctx context.Context, backup *tables.Backup) error {
-	if recordedVersion(r, backup.Prefix()) > 0 {
-		return nil
-	}
-
-	since := r.newest().UnixMilli - r.recentMilli()
-	forerunners, err := backup.Forerunners(ctx, r.o.To, since, r.newest().restored.Cut)
-	if err != nil {
-		return err
-	}
-
-	var copied *tables.Backup
-	for _, forerunner := range forerunners {
-		// The source may have let go of its snapshot. A restore tells if it misses one.
-		if err := putTable(ctx, r.Copier, forerunner, copied, r.guard); err == nil {
-			copied = forerunner
-		} else if !errors.Is(err, ErrLoss) {
-			return err
 		}
 	}
 	return nil
@@ -312,7 +288,8 @@ func (c *Copier) sweepTables(ctx context.Context, kept []*format.Cut) error {
 	}
 
 	copied := tables.Bucket{Store: guarded{c.o.To, c}, Cluster: c.cluster}
-	return copied.SweepBackups(ctx, kept[0].UnixMilli, wanted)
+	since := min(kept[0].UnixMilli, kept[len(kept)-1].UnixMilli-c.recentMilli())
+	return copied.SweepBackups(ctx, since, wanted)
 }
 
 // guarded is the copy, in which nothing is deleted once it has become a cluster's store.

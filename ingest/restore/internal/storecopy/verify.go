@@ -75,7 +75,7 @@ type verifier struct {
 // prepare tells the audit what it may take from the source, and mends the objects that no inventory has.
 func (v *verifier) prepare(ctx context.Context, point *Point, unmarked bool) error {
 	v.audit.twins, v.audit.repairs = true, true
-	v.audit.noTable = v.copyTableAgain
+	v.audit.noTable, v.audit.earlierVersions = v.copyTableAgain, v.mendEarlierVersions
 
 	newest, err := newestReadable(ctx, v.o.From, v.cluster)
 	if err != nil {

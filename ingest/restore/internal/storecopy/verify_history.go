@@ -32,6 +32,7 @@ func (v *verifier) distrustSource(ctx context.Context) error {
 
 	// The source may list segments with Raft indexes that the copy's life has used for other entries.
 	v.audit.other = nil
+	v.audit.earlierVersions = nil
 
 	v.audit.noTable = func(_ context.Context, _ string, damage error) error {
 		if damage == nil {
