@@ -15,6 +15,14 @@ import (
 // abortWithin is for how long a topic's open transactions are tried, while leaders change.
 const abortWithin = 30 * time.Second
 
+var errCutOverStopped = stuck("a cut-over has aborted a transaction in the copy, and was stopped before it opened the topic. " +
+	"If nobody has used it in the source since, open it with --cut-over --force --topics NAME. Else " + startAnew)
+
+// isCutOversMarker tells one that abortOpen has written. No batch of the source can follow it.
+func (p *pair) isCutOversMarker(b batch.Batch) bool {
+	return b.IsControl() && b.LeaderEpoch() == p.lastCopiedEpoch
+}
+
 // abortOpen aborts the transactions that the source has left open in a mirror. Their markers come in as
 // copies, before the cut-over: so the partition forgets those producers, whose ids the target may give out too.
 func (m *mirror) abortOpen(ctx context.Context, topic string, c config) error {

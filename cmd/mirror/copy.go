@@ -117,6 +117,10 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 			continue
 		}
 
+		if n := len(reads[i].batches); n > 0 && l.troubles.add(p.checkEpoch(reads[i].batches[n-1].LeaderEpoch()), "%v in the source", p) {
+			continue
+		}
+
 		records, err := p.last.follow(reads[i], &room, toAbort)
 		switch {
 		case l.troubles.add(err, "%v in the source", p):
@@ -154,6 +158,9 @@ func (l *lane) findLast(ctx context.Context, p *pair) error {
 	b, err := c.peek(ctx)
 	if b == nil {
 		return cmp.Or(err, errors.New("another mirror has made progress"))
+	}
+	if p.isCutOversMarker(b) {
+		return errCutOverStopped
 	}
 	p.last = lastBatch{end: p.to.end, epoch: b.LeaderEpoch(), copied: !b.IsGap()}
 	return nil

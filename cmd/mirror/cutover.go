@@ -171,7 +171,9 @@ func (m cuttingOver) checkFirst(ctx context.Context) error {
 func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	m.target.checkLeftBehind(ctx, s)
 	m.checkMoved(ctx, s)
+	m.checkMovedGroups(ctx, s)
 	s.checkAltered()
+	s.checkEpochs()
 	s.checkStale(groups)
 	s.checkAhead(groups)
 	m.checkRetention(ctx, s, groups)

@@ -262,6 +262,10 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			m.say.once("warning: group %q has offsets here that the source does not show, as if it was deleted there: the cut-over will refuse", g.name)
 		}
 
+		if s.add(checkGroupName(g.name), "group %.100q", g.name) {
+			continue
+		}
+
 		var due, announced, copies kadm.Offsets
 		for _, p := range g.positions {
 			switch want := p.wanted(); {
@@ -292,6 +296,15 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 		}
 		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
+}
+
+// checkGroupName fails for a name that Kafka takes, and the target does not.
+func checkGroupName(name string) error {
+	if len(name) <= groupNameMax {
+		return nil
+	}
+	return stuck(fmt.Sprintf("expected a name of at most %d bytes, found %d: give its consumers a shorter group id, and delete it in the source, "+
+		"or leave it out (--groups '.{0,500}')", groupNameMax, len(name)))
 }
 
 // renewCopies commits the copied offsets once more. One that has not changed for days would else expire soon after the cut-over.

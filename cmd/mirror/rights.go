@@ -37,12 +37,16 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 		r.add(m.target.checkCommitRight(ctx, g.name, &r.pairs[0].to), "group %q", g.name)
 	}
 
-	// Without this right, Kafka lists only some groups, and does not say so.
+	m.warnOfHiddenGroups(ctx, r.groups)
+}
+
+// warnOfHiddenGroups asks for the right without which Kafka lists only some groups, and does not say so.
+func (m *mirror) warnOfHiddenGroups(ctx context.Context, groups []group) {
 	switch allowed, err := m.source.allows(ctx, kadm.OpDescribe); {
 	case err != nil:
 		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
 	case !allowed:
-		m.say.once("warning: the source's user lacks DESCRIBE on the cluster, so groups that it may not describe are hidden, and stay behind. It sees %s", groupNames(r.groups))
+		m.say.once("warning: the source's user lacks DESCRIBE on the cluster, so groups that it may not describe are hidden, and stay behind. It sees %s", groupNames(groups))
 	}
 }
 
@@ -99,6 +103,15 @@ func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics [
 			}
 		}
 	}
+}
+
+// checkDescribeRight fails if the target hides a topic from the user, so that no survey would ever find it.
+func (c *cluster) checkDescribeRight(ctx context.Context, topic string) error {
+	listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), topic)
+	if errors.Is(cmp.Or(err, listed.Error()), kerr.TopicAuthorizationFailed) {
+		return lacksInTarget(kadm.OpDescribe)
+	}
+	return err
 }
 
 // checkCommitRight commits in a partition that no topic has. The target looks at the right first, and changes nothing.

@@ -43,6 +43,8 @@ type pair struct {
 	retentionBytes, retentionMillis int64
 	// tombstoneMillis is for how long the source keeps a tombstone, at least.
 	tombstoneMillis int64
+	// lastCopiedEpoch is the highest leader epoch that the copy takes.
+	lastCopiedEpoch int32
 	// open: a transaction was open at the end of the copy when it was surveyed.
 	open bool
 	// abandoned: the copy has a transaction without a marker, which a restore of the source has aborted.
@@ -171,6 +173,7 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 			p.retentionBytes = t.fromConfig.limit("retention.bytes")
 			p.retentionMillis = t.fromConfig.limit("retention.ms")
 			p.tombstoneMillis = t.fromConfig.tombstoneMillis()
+			p.lastCopiedEpoch = t.toConfig.lastCopiedEpoch()
 
 			var err error
 			for i, into := range []*int64{&p.to.start, &p.to.end, &p.stable, &p.from.start, &p.from.end} {
@@ -180,7 +183,7 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 				}
 				*into, err = listed.Offset, cmp.Or(err, listed.Err)
 			}
-			if p.open = p.stable < p.to.end; !s.add(cmp.Or(err, p.check()), "%v", p) {
+			if p.open = p.stable < p.to.end; !s.add(err, "%v", p) && !s.add(p.check(ctx, m.target), "%v", p) {
 				s.pairs = append(s.pairs, p)
 			}
 		}
@@ -192,12 +195,34 @@ func logOf(t *kadm.TopicDetail, n int32) log {
 }
 
 // check tells why a copy cannot go on from where it ends.
-func (p *pair) check() error {
+func (p *pair) check(ctx context.Context, target *cluster) error {
 	switch {
 	case p.from.leader < 0 || p.to.leader < 0:
 		return errors.New("it has no leader")
 	case p.to.end > p.from.end:
+		last := cursor{target, read{log: &p.to, offset: p.to.end - 1}, p.to.end}
+		if b, _ := last.peek(ctx); b != nil && p.isCutOversMarker(b) { // An empty copy has no last batch.
+			return errCutOverStopped
+		}
 		return errDiverged
 	}
 	return nil
+}
+
+// checkEpoch fails for a leader epoch of the source that the copy has no room for.
+func (p *pair) checkEpoch(epoch int32) error {
+	if epoch <= p.lastCopiedEpoch {
+		return nil
+	}
+	return stuck(fmt.Sprintf("expected a leader epoch up to %d, found %d, as when the source was restored or recovered since the copy began: %s",
+		p.lastCopiedEpoch, epoch, startAnew))
+}
+
+// checkEpochs notes the copies from before a restore of the source. That may have aborted transactions which they show.
+func (s *survey) checkEpochs() {
+	for _, p := range s.pairs {
+		if p.to.start < p.to.end {
+			s.add(p.checkEpoch(p.from.epoch), "%v", p)
+		}
+	}
 }

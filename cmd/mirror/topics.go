@@ -144,7 +144,7 @@ func (m *mirror) create(ctx context.Context, t *topic) error {
 	base := strconv.Itoa(int(epoch) + epochRoom)
 	r, err := m.target.CreateTopic(ctx, int32(len(t.from.Partitions)), -1, map[string]*string{settings.MirrorOf: &t.origin, settings.EpochBase: &base}, t.name)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return nil // the next survey tells whose it is
+		return m.target.checkDescribeRight(ctx, t.name) // the next survey tells whose it is
 	}
 	return refused(err, r.ErrMessage)
 }

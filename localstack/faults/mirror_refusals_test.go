@@ -355,6 +355,7 @@ func TestCutOverWithoutDescribeOnTheSourcesCluster(t *testing.T) {
 
 	_, err := m.target.DeleteGroup(m.ctx, "secret")
 	must(t, err)
+	m.succeeds("--verify --acls=false", "lacks DESCRIBE on the cluster", `It sees 1 group: ["billing"]`)
 	m.succeeds("--cut-over --quiet-for=0 --acls=false", "lacks DESCRIBE on the cluster", `It sees 1 group: ["billing"]`, "1 topic cut over")
 }
 
@@ -365,4 +366,16 @@ func TestCutOverSaysHowToRemoveTheNotesThatItMayNot(t *testing.T) {
 	m.mayOnly(m.target, kadm.OpRead, "__thermocline_mirror.")
 
 	m.succeeds("--cut-over --quiet-for=0", "1 topic cut over", `thermocline group delete '__thermocline_mirror.billing' '__thermocline_mirror.bob'\''s'`)
+}
+
+func TestMirrorNamesATopicThatTheTargetHides(t *testing.T) {
+	t.Parallel()
+	m := withRights(t)
+
+	rule := kadm.NewACLs().Topics("orders").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:other").AllowHosts("*").Operations(kadm.OpAll)
+	created, err := m.target.CreateACLs(m.ctx, rule)
+	must(t, err)
+	must(t, created[0].Err)
+
+	m.fails("--once", "creating orders in the target: the target's user lacks DESCRIBE on it")
 }

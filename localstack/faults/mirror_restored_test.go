@@ -19,6 +19,13 @@ import (
 // restoredMigration has a source whose restore has aborted two transactions in the topic "kept", without a marker for that.
 // One has lost a part, and one was open.
 func restoredMigration(t *testing.T, restoreFlags ...string) *migration {
+	m, restore := migrationBeforeRestore(t, restoreFlags...)
+	restore()
+	return m
+}
+
+// migrationBeforeRestore has that source as it was before, and returns what loses its disk and restores it.
+func migrationBeforeRestore(t *testing.T, restoreFlags ...string) (*migration, func()) {
 	single := func(o *processes.Options) { o.Brokers = 1 }
 	alone := map[string]string{"cluster.brokers": "1", "shard.replicas": "1", "shards.per.broker": "2", "tiering.segment.ms": "10m", "restore.age.ms": "1s"}
 	to, ctx := cluster(t, alone, single)
@@ -42,15 +49,17 @@ func restoredMigration(t *testing.T, restoreFlags ...string) *migration {
 
 	_, err := faults.CLI(ctx, binary, "topic", "roll", "kept", "--wait", "-b", m.from[0])
 	must(t, err)
-	must(t, errors.Join(from.Brokers[0].Kill(), os.RemoveAll(from.DataDir(0))))
 
-	// It reports a gap if a snapshot has happened to show the records that are lost.
-	restore := append([]string{"restore", "--from", from.StoreURL(), "--quiet", "1s"}, restoreFlags...)
-	if out, err := faults.CLI(ctx, binary, restore...); err != nil && !strings.Contains(out, "GAP") {
-		t.Fatalf("%v: %s", err, out)
+	return m, func() {
+		must(t, errors.Join(from.Brokers[0].Kill(), os.RemoveAll(from.DataDir(0))))
+
+		// It reports a gap if a snapshot has happened to show the records that are lost.
+		restore := append([]string{"restore", "--from", from.StoreURL(), "--quiet", "1s"}, restoreFlags...)
+		if out, err := faults.CLI(ctx, binary, restore...); err != nil && !strings.Contains(out, "GAP") {
+			t.Fatalf("%v: %s", err, out)
+		}
+		must(t, errors.Join(from.RestartBroker(0), from.WaitReady(ctx)))
 	}
-	must(t, errors.Join(from.RestartBroker(0), from.WaitReady(ctx)))
-	return m
 }
 
 func TestMirrorFromARestoredClusterShowsNoAbortedRecord(t *testing.T) {
@@ -106,5 +115,33 @@ func TestCutOverFromARestoredClusterAsksWhileProducersRun(t *testing.T) {
 
 	if !strings.Contains(out, "stop the producers and consumers now") || strings.Contains(out, "a transaction is open") {
 		t.Fatalf("expected the question without a wait, found %v: %s", err, out)
+	}
+}
+
+func TestCutOverRefusesACopyFromBeforeARestoreOfTheSource(t *testing.T) {
+	t.Parallel()
+	m, restore := migrationBeforeRestore(t)
+	m.create("orders", 1)
+	m.mustMirror("--once", "--topics=kept|orders")
+	restore()
+
+	// The logs are equal, but the copy shows a transaction that the source now counts as aborted.
+	if theirs, ours := m.committed(m.from, "kept", 3), m.committed(m.to, "kept", 3); len(ours) != len(theirs)+1 {
+		t.Fatalf("expected one record more in the copy, found %q in the source and %q in the target", theirs, ours)
+	}
+
+	const says = "the source was restored or recovered since the copy began"
+	m.refuses(says, "--topics=kept")
+
+	must(t, m.send(m.client(m.from), "kept", 1))
+	if out, err := m.mirror(m.ctx, "--once", "--topics=kept"); err == nil || !strings.Contains(out, says) {
+		t.Fatalf("expected %q, found %v: %s", says, err, out)
+	}
+
+	_, err := m.target.DeleteTopic(m.ctx, "kept")
+	must(t, err)
+	m.succeeds("--cut-over --quiet-for=0 --topics=kept", "1 topic cut over")
+	if theirs, ours := m.committed(m.from, "kept", 3), m.committed(m.to, "kept", 3); len(ours) != len(theirs) {
+		t.Fatalf("expected the same records, found %q in the source and %q in the target", theirs, ours)
 	}
 }
