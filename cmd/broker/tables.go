@@ -46,6 +46,7 @@ func openTables(b *Broker) {
 		RestoreWindow: values.Millis("restore.window.ms"), Calendar: b.upkeep.Now,
 		Delegate: tableTasks{b}.delegate,
 		MayRead:  subjectsOfTables(b),
+		Closed:   b.fence().Closes,
 		Logger:   b.log,
 	})
 }

@@ -211,18 +211,25 @@ func (e *erasure) unnoticed(t *metadata.Topic, bounds []*Bounds) bool {
 	return e.policyWith(setting) != keep && e.Pending == 0 && (unspared || e.compacted(bounds))
 }
 
-// erase notes that compaction has gone on, and takes one step of a pass if one is due.
-func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
+// noteErasure commits that compaction has gone on, or that somebody waits.
+func (c *change) noteErasure(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
 	hastened := p.reclaim && c.hastenRemovals()
 	unnoticed := c.erasure.unnoticed(t, bounds)
 	if unnoticed {
 		c.erasure.Pending = c.w.now().UnixMilli()
 		c.erasure.noteFirstCompaction(bounds)
 	}
-	if hastened || unnoticed {
-		if err := c.commit(ctx, ""); err != nil {
-			return err
-		}
+
+	if !hastened && !unnoticed {
+		return nil
+	}
+	return c.commit(ctx, "")
+}
+
+// erase notes what is to be erased, and takes one step of a pass if one is due.
+func (c *change) erase(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
+	if err := c.noteErasure(ctx, t, p, bounds); err != nil {
+		return err
 	}
 
 	if c.w.purgeDue(t, p, &c.erasure) {

@@ -80,7 +80,9 @@ type writer struct {
 	delegate Delegate
 	// hasOlderBroker, unless nil, tells whether the cluster has one of version 0.3.0 or before.
 	hasOlderBroker func() bool
-	logger         *slog.Logger
+	// closed, unless nil, tells whether a second site takes the cluster's place.
+	closed func() bool
+	logger *slog.Logger
 	// passing is the one table whose erasure pass may take memory.
 	passing atomic.Pointer[progress]
 	limits
@@ -88,6 +90,9 @@ type writer struct {
 
 // brokersAreCurrent tells whether every broker that may come to write a table knows this version's files.
 func (w *writer) brokersAreCurrent() bool { return w.hasOlderBroker == nil || !w.hasOlderBroker() }
+
+// isClosed tells that no row may expire and no file be deleted, since the site that takes this one's place may lack it.
+func (w *writer) isClosed() bool { return w.closed != nil && w.closed() }
 
 // limits are constants of the same names, which tests make small.
 type limits struct {
@@ -218,7 +223,7 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		return commitEvery, err
 	}
 
-	if unread == nil && (w.hasWork(p, bounds) || p.pass != nil || w.purgeDue(t, p, &p.erasure)) {
+	if unread == nil && !w.isClosed() && (w.hasWork(p, bounds) || p.pass != nil || w.purgeDue(t, p, &p.erasure)) {
 		return 0, nil
 	}
 	return commitEvery, unread
@@ -369,6 +374,10 @@ func (c *change) catchUp(ctx context.Context, t *metadata.Topic, s *spreading, b
 // tidy takes one step of all that removes or rewrites rows. Deleted records leave first, so that nothing holds them up.
 func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) (err error) {
 	p.merging = false
+	if c.w.isClosed() {
+		return c.tidyClosed(ctx, t, p, bounds)
+	}
+
 	sweep := p.sweepDue(c.w.now())
 	var oldestSnapshot int64
 	if sweep {
@@ -384,17 +393,8 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 		return err
 	}
 
-	if p.trimDue(c.w.now()) {
-		rewritten, err := c.trim(ctx, c.w.starts(t, &c.offsets, &c.erasure, bounds), p.trimNoticed)
-		if err != nil {
-			return err
-		}
-
-		p.remember(c, t, bounds)
-		if p.trimNoticed.IsZero() {
-			pause := time.Duration(rewritten/trimRate) * time.Second
-			p.trimAt = c.w.now().Add(min(pause, snapshotsKept, c.w.timing(c.config).kept))
-		}
+	if err := c.trimIfDue(ctx, t, p, bounds); err != nil {
+		return err
 	}
 
 	if e := c.w.expiry(c.config); oldestTime(c.list...) < e.overdue {
@@ -419,6 +419,33 @@ func (c *change) tidy(ctx context.Context, t *metadata.Topic, p *progress, bound
 		p.sweepAt = time.Time{}
 	}
 	return err
+}
+
+// tidyClosed does the least: an export must not have rows that somebody has deleted, nor the metric say that all is erased.
+func (c *change) tidyClosed(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
+	if err := c.trimIfDue(ctx, t, p, bounds); err != nil {
+		return err
+	}
+	return c.noteErasure(ctx, t, p, bounds)
+}
+
+// trimIfDue takes one step of removing the rows of deleted records.
+func (c *change) trimIfDue(ctx context.Context, t *metadata.Topic, p *progress, bounds []*Bounds) error {
+	if !p.trimDue(c.w.now()) {
+		return nil
+	}
+
+	rewritten, err := c.trim(ctx, c.w.starts(t, &c.offsets, &c.erasure, bounds), p.trimNoticed)
+	if err != nil {
+		return err
+	}
+
+	p.remember(c, t, bounds)
+	if p.trimNoticed.IsZero() {
+		pause := time.Duration(rewritten/trimRate) * time.Second
+		p.trimAt = c.w.now().Add(min(pause, snapshotsKept, c.w.timing(c.config).kept))
+	}
+	return nil
 }
 
 // expire forgets old snapshots, and deletes what only they needed. It returns the oldest that is left,

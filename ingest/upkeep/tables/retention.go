@@ -144,7 +144,7 @@ func (w *writer) reached(ctx context.Context, t *metadata.Topic) (next func(part
 	return v.neededFrom(), v.Since
 }
 
-// errKept means that the table of a deleted topic stays for now, since a restore may bring that back.
+// errKept means that a table which is to go stays for now, since a restore may bring its topic back.
 var errKept = errors.New("the table stays while its topic can be restored")
 
 // removeOrphaned removes the table of a deleted topic. One that outlives its topic's records first stays as long as those do.

@@ -276,7 +276,7 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 	})
 
 	// After a restore the table may yet go back to an older version.
-	if err != nil || dryRun || report.Damaged > damagedBefore || v.Outlives && v.Restore != w.restore {
+	if err != nil || dryRun || w.isClosed() || report.Damaged > damagedBefore || v.Outlives && v.Restore != w.restore {
 		return note(err)
 	}
 

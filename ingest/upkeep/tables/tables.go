@@ -54,7 +54,9 @@ type Options struct {
 	Calendar func() time.Time
 	// Delegate, unless nil, spreads the work of a busy table.
 	Delegate Delegate
-	Logger   *slog.Logger
+	// Closed, unless nil, tells whether a second site takes the cluster's place.
+	Closed func() bool
+	Logger *slog.Logger
 }
 
 // Stats count since the start.
@@ -130,6 +132,7 @@ func New(o Options) *Tables {
 		logger:         o.Logger,
 		calendar:       o.Calendar,
 		delegate:       o.Delegate,
+		closed:         o.Closed,
 		hasOlderBroker: func() bool { return slices.ContainsFunc(o.View.Cluster().Brokers, isOlder) },
 		restoreWindow:  max(o.RestoreWindow, o.DeleteDelay),
 		keptUntil:      o.View.Cluster().Info.Restored.Promoted.KeptUntil(),
@@ -269,6 +272,10 @@ func (t *Tables) maintain(ctx context.Context, one *table) {
 
 // remove removes the table of a topic that has switched it off, or that is deleted if it is nil.
 func (t *Tables) remove(ctx context.Context, prefix string, topic *metadata.Topic) error {
+	if t.writer.isClosed() {
+		return errKept
+	}
+
 	if topic != nil {
 		return t.writer.drop(ctx, prefix)
 	}
@@ -293,6 +300,9 @@ func (t *Tables) Reclaim(ctx context.Context, shard metadata.ShardID) error {
 	t.mu.Unlock()
 
 	for sleep.For(ctx, scheduleEvery/10) {
+		if t.writer.isClosed() {
+			return errors.New("nothing is erased here while a second site takes this one's place: run this at the site that takes writes")
+		}
 		if done, err := t.reclaimed(asked); done || err != nil {
 			return err
 		}
