@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -137,13 +138,18 @@ func eachTopic(ctx context.Context, topics []*metadata.Topic, fn func(ctx contex
 
 // checkTable also fails if a copy has only an older version than its point has recorded. point may be nil.
 func checkTable(ctx context.Context, bucket tables.Bucket, t *metadata.Topic, point *storecopy.Point) error {
-	if err := bucket.Check(ctx, t, true); err != nil || point == nil {
-		return err
+	failure := bucket.Check(ctx, t, true)
+	if point == nil || failure != nil && !errors.Is(failure, tables.ErrNoTable) {
+		return failure
 	}
 
+	// The recorded version also tells a table that is missing from one that the store has failed to list.
 	prefix := bucket.Prefix(t)
 	_, err := bucket.Recorded(ctx, prefix, point.Tables[prefix])
-	return err
+	if failure != nil && tables.Damaged(err) {
+		return failure
+	}
+	return cmp.Or(err, failure)
 }
 
 // mayGoBack tells whether a table may need more than its newest version.

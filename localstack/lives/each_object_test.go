@@ -78,6 +78,8 @@ type restored struct {
 	schemas  map[string]string
 	subjects []string
 	tables   []int64
+	// deletions are the objects in which tables remember their recent ones.
+	deletions map[string]string
 }
 
 // restoreFrom returns nil if the restore fails, or names a gap.
@@ -95,6 +97,11 @@ func (s scene) restoreFrom(b *bucket) *restored {
 		got.schemas[key] = string(b.read(key))
 	}
 	got.subjects = s.subjectsIn(b)
+
+	got.deletions = map[string]string{}
+	for _, key := range tableKeys(b, deletedKeysSuffix) {
+		got.deletions[key] = string(b.read(key))
+	}
 
 	if got.tables, err = s.readTables(plan, b.Store); err != nil {
 		return nil

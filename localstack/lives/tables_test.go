@@ -60,6 +60,11 @@ func runAlone(ctx context.Context, writer *tables.Tables) {
 // addRows gives the table a new version, with rows that its topic then no longer has.
 func (s scene) addRows(p *partitionLog) {
 	s.write(p, nil)
+	s.takeRows(p)
+}
+
+// takeRows has the table take a partition's records, and deletes those.
+func (s scene) takeRows(p *partitionLog) {
 	s.writable(p.key()).upload()
 
 	writer := tables.New(tables.Options{

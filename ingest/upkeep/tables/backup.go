@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -52,7 +53,7 @@ func BackupFrom(ctx context.Context, b Bucket, prefix string, least int64, earli
 func newestBackup(ctx context.Context, b Bucket, prefix string, least int64, isKnown func(number int64, file object.Info) bool) (*Backup, error) {
 	number, file, err := b.newest(ctx, prefix)
 	if err == nil && number < least {
-		return nil, damaged(prefix+metadataName(least), object.ErrNotFound)
+		return nil, cmp.Or(checkListing(ctx, b, prefix, least), damaged(prefix+metadataName(least), object.ErrNotFound))
 	}
 	if err == nil && number == 0 {
 		return nil, checkIsNew(ctx, b, prefix)
@@ -85,7 +86,7 @@ func (b *Backup) Followed() uint64 { return b.v.Restore }
 func (b Bucket) Recorded(ctx context.Context, prefix string, version int64) (*Backup, error) {
 	backup, err := b.Backup(ctx, prefix, 0)
 	if err == nil && version > 0 && (backup == nil || backup.Version() < version) {
-		return nil, damaged(prefix+metadataName(version), object.ErrNotFound)
+		return nil, cmp.Or(checkListing(ctx, b, prefix, version), damaged(prefix+metadataName(version), object.ErrNotFound))
 	}
 	return backup, err
 }
@@ -132,6 +133,14 @@ func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Obje
 		return err
 	}
 	return b.bucket.eachDeletedKeys(ctx, b.prefix, b.v.Current(), copied, fn)
+}
+
+// DeletedKeys returns the objects with the version's recent deletions, as a store's manifest list names them.
+func (b *Backup) DeletedKeys(ctx context.Context, store object.Store) ([]iceberg.Object, error) {
+	if !b.v.RowKeys {
+		return nil, nil
+	}
+	return Bucket{Store: store, Cluster: b.bucket.Cluster}.deletedKeysOf(ctx, b.prefix, b.v.Current())
 }
 
 // Continues tells that the objects up to an earlier backup's snapshot are that one's. After a restore a table has another

@@ -85,10 +85,14 @@ func (b *Backup) CheckIn(ctx context.Context, store object.Store) error {
 		return err
 	}
 
-	return second.eachObject(ctx, b.prefix, v.Current(), func(o iceberg.Object) error {
+	checkSize := func(o iceberg.Object) error {
 		if sizes[o.Name] != o.Size {
 			return damaged(b.prefix+o.Name, fmt.Errorf("expected %d bytes, found %d", o.Size, sizes[o.Name]))
 		}
 		return nil
-	})
+	}
+	if err := second.eachObject(ctx, b.prefix, v.Current(), checkSize); err != nil || !b.v.RowKeys {
+		return err
+	}
+	return b.bucket.eachDeletedKeys(ctx, b.prefix, b.v.Current(), 0, checkSize)
 }

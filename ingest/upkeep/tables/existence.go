@@ -56,7 +56,29 @@ func checkIsNew(ctx context.Context, b Bucket, prefix string) error {
 	if version, _, err := b.newest(ctx, prefix); err != nil || version > 0 {
 		return err
 	}
+
+	recorded, err := versionIn(ctx, b, key)
+	if err == nil {
+		err = checkListing(ctx, b, prefix, recorded)
+	}
+	if err != nil {
+		return err
+	}
 	return damaged(prefix+"metadata/", fmt.Errorf("it has no metadata file, and %s says that the table exists", key))
+}
+
+// checkListing asks for a version that a listing lacks. The advice for a damaged table gives up rows, so that needs proof.
+func checkListing(ctx context.Context, b Bucket, prefix string, version int64) error {
+	key := prefix + metadataName(version)
+
+	_, err := b.Store.Head(ctx, key)
+	switch {
+	case errors.Is(err, object.ErrNotFound), isTorn(err):
+		return nil
+	case err != nil:
+		return err
+	}
+	return object.NewError("list", prefix, object.ErrUnavailable, fmt.Errorf("the listing has left out %s", key))
 }
 
 // loadExpected is load for a topic that has a table. It fails if that outlives the topic, and is gone.

@@ -36,6 +36,12 @@ func (r *round) checkHasSourcePoint(ctx context.Context) error {
 		if r.next.Tables[prefix] < should.Tables[prefix] {
 			losses = append(losses, fmt.Errorf("%w: version %d of the table in %s is missing", ErrLoss, should.Tables[prefix], prefix))
 		}
+
+		for _, name := range should.DeletedKeys[prefix] {
+			if r.next.Tables[prefix] == should.Tables[prefix] && !slices.Contains(r.next.DeletedKeys[prefix], name) {
+				losses = append(losses, &lossError{prefix + name, object.ErrNotFound})
+			}
+		}
 	}
 	return r.accept(errors.Join(losses...))
 }

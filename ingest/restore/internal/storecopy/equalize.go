@@ -42,7 +42,10 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 		}
 	}()
 
+	listed := false
 	err := m.copier.compare(within, m.cluster+"/", func(old, copied *object.Info) error {
+		listed = listed || old != nil
+
 		switch {
 		case old == nil:
 			if surplus = append(surplus, copied.Key); len(surplus) < object.BatchKeysMax {
@@ -77,6 +80,9 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 		return failed
 	case err != nil:
 		return err
+	case !listed: // Two empty listings are equal, and the cluster would move without its objects.
+		return fmt.Errorf("the old store %s lists no object of cluster %s, so nothing is moved. Run the command again once it does: %w",
+			m.o.From, m.cluster, object.ErrUnavailable)
 	case paused && vanished.Load() && !m.o.AcceptLoss:
 		return errors.New("the old store has listed an object that it cannot find")
 	}

@@ -2,11 +2,13 @@ package storecopy
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -44,6 +46,23 @@ func TestAMoveDoesNotCopyTheEmptyingOfTheOldStore(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAClusterDoesNotMoveOnAnEmptyListing(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		ctx := s.t.Context()
+		s.must(WriteJSON(ctx, s.old, format.CutKey(movedCluster, 7), 1))
+
+		o := s.options(nil)
+		o.From = blankListing{s.old}
+		err := s.move(o)
+
+		step, failure := marker.LastStep(ctx, s.old)
+		s.must(failure)
+		if !errors.Is(err, object.ErrUnavailable) || step.State == marker.Left {
+			s.t.Errorf("expected a refusal, found %v and the step %+v", err, step)
+		}
+	})
 }
 
 func TestAMoveTakesLargeEndsWhole(t *testing.T) {

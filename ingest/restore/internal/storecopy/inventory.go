@@ -109,7 +109,7 @@ func (v *inventory) point(ctx context.Context, point *Point) error {
 	if err := v.schemas(ctx, point.Schemas); err != nil {
 		return err
 	}
-	return v.tables(ctx, cuts[0], point.Tables)
+	return v.tables(ctx, cuts[0], point)
 }
 
 // checkpoints checks a point's last one and the recent ones before it, and returns them. Only the first has its rows.
@@ -305,7 +305,7 @@ func schemaEntries(ctx context.Context, store object.Store, cluster string) (num
 }
 
 // tables checks the newest version of each table that outlives its topic's records.
-func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[string]int64) error {
+func (v *inventory) tables(ctx context.Context, cut *format.Cut, point *Point) error {
 	prefixes, err := outlivingTables(cut)
 	if err != nil {
 		return err
@@ -320,10 +320,13 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, versions map[st
 			return err
 		}
 
-		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, versions[prefix])
+		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, point.Tables[prefix])
 		switch {
 		case backup != nil:
 			if err = v.table(ctx, backup); err == nil {
+				err = v.deletedKeys(ctx, backup, point.DeletedKeys[prefix])
+			}
+			if err == nil {
 				err = v.wayBack(ctx, backup, cluster.Restored.Cut)
 			}
 		case err == nil || tables.Damaged(err):

@@ -38,7 +38,8 @@ func (r *round) copyRest(ctx context.Context, changed bool) error {
 // copySchemas copies the new entries of the schema log one after the other, so that the copy has no hole in it.
 func (r *round) copySchemas(ctx context.Context) error {
 	prefix := schemalog.EntriesPrefix(r.cluster)
-	if r.schemasAfter == "" {
+	first := r.schemasAfter == ""
+	if first {
 		err := r.o.To.List(ctx, prefix, "", func(i object.Info) bool {
 			if schemalog.EntryNumber(r.cluster, i.Key) != 0 {
 				r.schemasAfter = i.Key
@@ -50,13 +51,18 @@ func (r *round) copySchemas(ctx context.Context) error {
 		}
 	}
 
-	var fresh []object.Info
+	var fresh []uint64
 	err := r.o.From.List(ctx, prefix, r.schemasAfter, func(i object.Info) bool {
-		if schemalog.EntryNumber(r.cluster, i.Key) != 0 {
-			fresh = append(fresh, i)
+		if number := schemalog.EntryNumber(r.cluster, i.Key); number != 0 {
+			fresh = append(fresh, number)
 		}
 		return true
 	})
+
+	// A later round lists again, but this one may be the only one.
+	if err == nil && first && len(fresh) == 0 {
+		fresh, err = r.unlistedSchemas(ctx)
+	}
 	if err != nil {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
@@ -70,8 +76,8 @@ func (r *round) copySchemas(ctx context.Context) error {
 		}
 	}
 
-	for _, entry := range fresh {
-		if err := copySchema(ctx, r.Copier, schemalog.EntryNumber(r.cluster, entry.Key)); err != nil {
+	for _, number := range fresh {
+		if err := copySchema(ctx, r.Copier, number); err != nil {
 			return err
 		}
 	}
@@ -84,6 +90,17 @@ func (r *round) copySchemas(ctx context.Context) error {
 	}
 	_, err = r.mirror(ctx, format.FolderSchemaPacks.In(r.cluster))
 	return err
+}
+
+// unlistedSchemas asks the source for the entries after the copy's last, since an empty listing proves nothing.
+func (r *round) unlistedSchemas(ctx context.Context) (numbers []uint64, _ error) {
+	for next := schemalog.EntryNumber(r.cluster, r.schemasAfter) + 1; ; next++ {
+		found, err := isWhole(ctx, r.o.From, schemalog.EntryKey(r.cluster, next))
+		if !found {
+			return numbers, err
+		}
+		numbers = append(numbers, next)
+	}
 }
 
 // copySchema copies the next entry that the source lists.

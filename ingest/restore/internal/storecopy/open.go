@@ -98,6 +98,9 @@ func (c *Copier) resume(ctx context.Context, state *State) error {
 		return err
 	}
 	if len(numbers) == 0 {
+		if err := c.checkHasNoCheckpoint(ctx, state); err != nil {
+			return err
+		}
 		*state = State{}
 		return nil
 	}
@@ -136,6 +139,24 @@ func (c *Copier) resume(ctx context.Context, state *State) error {
 		earlier = earlier[:max(len(earlier)-1, 0)]
 	}
 	*state = State{Points: append(earlier, resumed)}
+	return nil
+}
+
+// checkHasNoCheckpoint confirms an empty listing. A copier that began anew would announce the copy's checkpoints
+// as its own: no restore would take them, and the next copier would delete them.
+func (c *Copier) checkHasNoCheckpoint(ctx context.Context, state *State) error {
+	if state.Newest() == nil {
+		return nil
+	}
+	key := format.CutKey(c.cluster, state.Newest().Checkpoint)
+
+	found, err := isWhole(ctx, c.o.To, key)
+	if found {
+		err = fmt.Errorf("its listing has left out %s, so nothing is written there: %w", key, object.ErrUnavailable)
+	}
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", c.o.To, err)
+	}
 	return nil
 }
 

@@ -46,6 +46,8 @@ type Point struct {
 	Schemas uint64 `json:"schemas,omitempty"`
 	// Tables has the version of each table, by its prefix. A copier of 0.3.0 leaves it out too.
 	Tables map[string]int64 `json:"tables,omitempty"`
+	// DeletedKeys has the names of the objects with those versions' recent deletions, as far as the source had them.
+	DeletedKeys map[string][]string `json:"deleted_keys,omitempty"`
 	// Since is a checkpoint from which on none was left out. Of those, the copy has all that were the newest at some time
 	// within RecentMilli before CheckpointAt. A restore judges transactions by them. A copier of 0.3.0 leaves both out.
 	Since       uint64 `json:"since,omitempty"`

@@ -112,6 +112,9 @@ func (c *Copier) readHeads(ctx context.Context) (cuts []*format.Cut, err error) 
 	if err != nil {
 		return nil, err
 	}
+	if len(numbers) == 0 {
+		return nil, fmt.Errorf("its listing has left out all checkpoints, so nothing expires: %w", object.ErrUnavailable)
+	}
 
 	heads := map[uint64]*format.Cut{}
 	for _, number := range numbers {

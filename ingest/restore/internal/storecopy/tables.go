@@ -100,17 +100,17 @@ func copyTables(ctx context.Context, r *round) error {
 	}
 
 	var mu sync.Mutex
-	g, ctx := errgroup.WithContext(ctx)
+	g, within := errgroup.WithContext(ctx)
 	g.SetLimit(r.o.Parallel)
 	for _, backup := range r.tables {
 		g.Go(func() error {
-			if err := r.copyEarlierVersions(ctx, backup); err != nil {
+			if err := r.copyEarlierVersions(within, backup); err != nil {
 				return err
 			}
 
-			err := putTable(ctx, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
+			err := putTable(within, r.Copier, backup, r.copiedTables[backup.Prefix()], r.guard)
 			if errors.Is(err, ErrLoss) {
-				return explainTable(ctx, r, backup, err)
+				return explainTable(within, r, backup, err)
 			}
 
 			mu.Lock()
@@ -131,7 +131,7 @@ func copyTables(ctx context.Context, r *round) error {
 			r.next.Tables[prefix] = version
 		}
 	}
-	return nil
+	return r.recordDeletedKeys(ctx)
 }
 
 // copyRestoreNotes copies what a restore of the source has left for its tables. A table may not have followed
