@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
 
@@ -25,6 +27,8 @@ type keptTable struct {
 	trimmed map[int32]int64
 	// compacted tells that the table has every value of a key, and the topic may have only the last.
 	compacted bool
+	// unended has, by partition, the transactions that have not ended at this site. The table has none of their rows.
+	unended map[int][]format.AbortedTransaction
 }
 
 // keptTables returns those of a plan, in the order of its topics.
@@ -39,11 +43,14 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTabl
 
 	err := eachTopic(ctx, topics, func(ctx context.Context, i int, topic *metadata.Topic) error {
 		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), trimmed: tables.Trimmed(topic), compacted: hasCompactedRows(plan, topic)}
+		t.unended = map[int][]format.AbortedTransaction{}
+
 		for n, id := range topic.Shards {
 			if s := shards[id]; s != nil {
 				key := partition.Key{Topic: topic.ID, Partition: int32(n)}
 				v, _ := s.State.View(key)
 				t.logStarts[n] = v.LogStart
+				t.unended[n] = partition.StoredOf(s.State).Abandoned(key)
 			}
 		}
 
@@ -98,6 +105,22 @@ func (t keptTable) lostSince(former keptTable, n int) int64 {
 	return 0
 }
 
+// aheadFrom is the offset from which an old site's table may have rows that the promoted site has not got.
+// That lies before the promoted site's end if the promotion has aborted a transaction which the old site has ended.
+func (t keptTable) aheadFrom(ends *Ends, n int) int64 {
+	from, aborted := ends.Of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
+
+	for _, a := range aborted {
+		same := func(u format.AbortedTransaction) bool {
+			return u.ProducerID == a.ProducerID && u.FirstOffset == a.FirstOffset
+		}
+		if !slices.ContainsFunc(t.unended[n], same) {
+			from = min(from, a.FirstOffset)
+		}
+	}
+	return from
+}
+
 // rowsWithin describes the rows that the table has of a partition, from an offset on and below another. There may be none.
 func (t keptTable) rowsWithin(n int, from, to int64) []string {
 	if t.version == nil {
@@ -146,7 +169,7 @@ func rowsLeftBehind(ends *Ends, old, promoted []keptTable) (rows []string) {
 			first := max(got.First, min(lost, got.Offset))
 
 			rows = append(rows, t.rowsWithin(n, now.trimmed[int32(n)], first)...)
-			rows = append(rows, t.rowsWithin(n, got.Offset, t.inTopicFrom(n))...)
+			rows = append(rows, t.rowsWithin(n, t.aheadFrom(ends, n), t.inTopicFrom(n))...)
 		}
 	}
 	return rows

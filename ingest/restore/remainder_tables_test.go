@@ -7,6 +7,7 @@ import (
 
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
@@ -25,6 +26,10 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		return t
 	}
 
+	aborted := End{Offset: 500, Aborted: [][3]int64{{7, 480, 499}}}
+	unended := table(0, 900, 800, 0)
+	unended.unended = map[int][]format.AbortedTransaction{0: {{ProducerID: 7, FirstOffset: 480, LastOffset: 499}}}
+
 	for name, c := range map[string]struct {
 		got           End
 		old, promoted keptTable
@@ -42,6 +47,10 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"it outlives only since later": {End{Offset: 500}, whole, table(300, 600, 550, 0), "0 to 299"},
 		"a trim has overtaken it":      {End{Offset: 500}, whole, trimmed(table(600, 600, 600, 600), 600), ""},
 		"a trim explains only a part":  {End{Offset: 500}, whole, trimmed(table(450, 600, 550, 450), 100), "100 to 449"},
+		"an aborted one has expired":   {aborted, table(0, 900, 800, 0), whole, "480 to 799"},
+		"nothing but that has expired": {aborted, table(0, 500, 500, 0), whole, "480 to 499"},
+		"the old topic still has it":   {aborted, table(0, 900, 480, 0), whole, ""},
+		"it has ended at neither site": {aborted, unended, whole, "500 to 799"},
 		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string
