@@ -170,6 +170,11 @@ func (u *Upkeep) Scrub(ctx context.Context, r *replica.Replica, w Wish) (tiering
 	if err == nil {
 		err = u.checkSchemas(ctx, r.ID, w, &found)
 	}
+
+	// Nor does it count what the brokers replace soon.
+	if err == nil && w.Verify {
+		err = u.checkCheckpoint(ctx, r.ID, &found)
+	}
 	if err != nil {
 		u.Stats.Scrub.Failures.Add(1)
 		return found, err
