@@ -123,6 +123,23 @@ func TestDeletionsThatTheSourceLacksFailNoCheck(t *testing.T) {
 	})
 }
 
+// That is how a copier of 0.3.0 leaves it, and --verify may have keys that only read.
+func TestVerifyWritesNoDeletionsThatTheCopierHasNotRecorded(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.deleteARow()
+		s.sleep(time.Minute) // The copy then has no earlier versions either.
+		s.grow(1)
+
+		source := s.duplicate(s.bucket)
+		source.take(tableKeys(source, deletedKeysSuffix)[0])
+		s.must(s.round(restore.CopyOptions{From: source.Store, Keep: time.Minute}))
+
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
+			s.failf("expected nothing to repair, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 func TestLaterRoundsStillRecordATablesDeletions(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.deleteARow()

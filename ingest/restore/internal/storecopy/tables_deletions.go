@@ -15,7 +15,7 @@ import (
 )
 
 // This file is about the objects in which a Debezium table remembers its recent deletions. Without one a deleted row can come back.
-// Brokers and copiers of 0.3.0 do not keep them, so one counts as missing only if a point has recorded it, or another store has it.
+// Brokers and copiers of 0.3.0 do not keep them, so one counts as missing only if a point has recorded it, or the cluster's former store has it.
 
 // recordDeletedKeys notes in the round's point which of them the copy has got.
 func (r *round) recordDeletedKeys(ctx context.Context) error {
@@ -91,8 +91,9 @@ func (v *inventory) deletedKeys(ctx context.Context, backup *tables.Backup, reco
 	for _, o := range all {
 		it := tableItem(backup, o)
 
+		// A cluster's store has no record of them.
 		expected := slices.Contains(recorded, o.Name)
-		if !expected && v.other != nil {
+		if !v.ownerKnown && v.other != nil {
 			if expected, err = isWhole(ctx, v.other, it.key); err != nil {
 				return fmt.Errorf("%s: %w", v.other, err)
 			}
