@@ -166,6 +166,21 @@ func (s *survey) checkAhead(groups []group) {
 	}
 }
 
+// checkSetBack notes the copies that cannot follow the source back, since their group has members in the target.
+// Those may read only other topics, which have moved before.
+func (s *survey) checkSetBack(groups []group) {
+	const text = "it was set back from offset %d to %d in the source, which cannot be copied while it has members here: " +
+		"stop them for a moment, and run --once. If it has moved, leave it out (--groups) or add --accept-loss"
+
+	for _, g := range groups {
+		for _, p := range g.positions {
+			if g.inTarget && p.copied && p.to.At > max(p.from.At, p.pair.from.start) {
+				s.add(stuck(fmt.Sprintf(text, p.to.At, p.from.At)), "group %q in %v", g.name, p.pair)
+			}
+		}
+	}
+}
+
 // forgetCopies deletes those groups' offsets in topics that have been cut over, and the groups that have no others.
 // The cut-over is done, so a failure is only worth a warning.
 func (n *notes) forgetCopies(ctx context.Context, topics []string) {

@@ -176,6 +176,7 @@ func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	s.checkEpochs()
 	s.checkStale(groups)
 	s.checkAhead(groups)
+	s.checkSetBack(groups)
 	m.checkRetention(ctx, s, groups)
 }
 

@@ -106,9 +106,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			g.moved = g.inTarget || hadMembers(to[name]) || slices.ContainsFunc(g.positions, position.hasReadOn)
 			g.onlyHere = positionsOnlyHere(pairs, theirs[name].Fetched, ours[name].Fetched)
 			g.noteOutdated()
-			if !g.inTarget {
-				g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
-			}
+			g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			if len(g.positions)+len(g.onlyHere) > 0 {
 				list = append(list, g)
 			}
@@ -285,7 +283,7 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 		}
 
 		if g.inTarget && len(due) > 0 {
-			m.say.once("group %q has members in the target: its offsets are left to them", g.name)
+			m.say.once("group %q has members in the target: its offsets are left to them. For a cut-over they must stop for a moment, unless it is left out (--groups)", g.name)
 		}
 		if g.inTarget || len(copies) == 0 {
 			continue

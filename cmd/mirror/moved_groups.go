@@ -13,28 +13,72 @@ import (
 // No offset is copied for a topic that is open here. But after a cut-over that was stopped midway, its consumers may
 // have gone back to the source. That cut-over has left its notes, which tell whose offsets here are still copies.
 
+// movedGroup is what a group has in the topics that are open here.
+type movedGroup struct {
+	name             string
+	from, to, copies kadm.OffsetResponses
+}
+
 // checkMovedGroups notes the groups whose offsets in such topics have changed only in the source.
 func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 	if len(s.moved) == 0 {
 		return
 	}
+	groups := m.movedGroups(ctx, s)
 
-	listed, err := m.target.ListGroups(ctx)
-	if s.add(err, "the target's groups") {
-		return
-	}
-
-	var noted []string
-	for _, holder := range listed.Groups() {
-		if name, isNote := strings.CutPrefix(holder, copiesPrefix); isNote && m.Groups.matches(name) {
-			noted = append(noted, name)
+	// A cut-over that ends deletes the notes of its topics.
+	stopped := map[string]bool{}
+	for _, g := range groups {
+		for topic := range g.copies {
+			stopped[topic] = true
 		}
 	}
 
-	for some := range slices.Chunk(noted, namesAtOnce) {
+	for _, g := range groups {
+		g.checkChanged(s)
+		g.checkDeleted(s)
+
+		for _, theirs := range g.onlyInSource() {
+			if stopped[theirs.Topic] {
+				g.refuse(s, theirs, "has committed its first offset in the source since", resetCommand(g.name, theirs))
+			} else {
+				m.say.once("warning: %s was cut over before, and group %q has offsets in it that only the source has. "+
+					"If the group is to move, set them with thermocline group reset-offsets", theirs.Topic, g.name)
+			}
+		}
+	}
+}
+
+// movedGroups returns the chosen groups that the source has, or that have notes.
+func (m *mirror) movedGroups(ctx context.Context, s *survey) (groups []movedGroup) {
+	from, fromErr := m.source.ListGroups(ctx)
+	to, toErr := m.target.ListGroups(ctx)
+	if s.add(fromErr, "the source's groups") || s.add(toErr, "the target's groups") {
+		return nil
+	}
+
+	chosen := m.chooseGroups(from, to)
+	for _, holder := range to.Groups() {
+		name, isNote := strings.CutPrefix(holder, copiesPrefix)
+		if _, inSource := from[name]; isNote && !inSource && m.Groups.matches(name) {
+			chosen = append(chosen, name)
+		}
+	}
+
+	// The target takes no other name.
+	chosen = slices.DeleteFunc(chosen, func(name string) bool { return checkGroupName(name) != nil })
+
+	open := map[string]bool{}
+	for _, t := range s.moved {
+		open[t.name] = true
+	}
+
+	for some := range slices.Chunk(chosen, namesAtOnce) {
 		inTarget := slices.Clone(some)
 		for _, name := range some {
-			inTarget = append(inTarget, copiesPrefix+name)
+			if _, noted := to[copiesPrefix+name]; noted {
+				inTarget = append(inTarget, copiesPrefix+name)
+			}
 		}
 		theirs, ours := m.source.FetchManyOffsets(ctx, some...), m.target.FetchManyOffsets(ctx, inTarget...)
 
@@ -44,22 +88,66 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 
 			// The check of the mirrors' groups says what follows from a lacking right.
 			if !isDenied(err) && !s.add(err, "offsets of group %q", name) {
-				s.checkMovedGroup(name, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
+				groups = append(groups, movedGroup{name, committedIn(open, theirs[name]), committedIn(open, ours[name]), committedIn(open, copies)})
 			}
+		}
+	}
+	return groups
+}
+
+// committedIn returns a group's offsets in some topics.
+func committedIn(topics map[string]bool, r kadm.FetchOffsetsResponse) kadm.OffsetResponses {
+	r.Fetched.KeepFunc(func(o kadm.OffsetResponse) bool { return topics[o.Topic] && o.At >= 0 })
+	return r.Fetched
+}
+
+// checkChanged notes the copies for which the source has another offset now.
+func (g *movedGroup) checkChanged(s *survey) {
+	for _, ours := range g.to.Sorted() {
+		theirs, kept := g.from.Lookup(ours.Topic, ours.Partition)
+		if kept && theirs.At != ours.At && isCopy(ours.Offset, g.copies) {
+			change := fmt.Sprintf("has gone from offset %d to %d in the source since", ours.At, theirs.At)
+			g.refuse(s, ours.Offset, change, resetCommand(g.name, theirs.Offset))
 		}
 	}
 }
 
-func (s *survey) checkMovedGroup(group string, from, to, copies kadm.OffsetResponses) {
-	const text = "it was cut over before, and the group has gone from offset %d to %d in the source since. Once its consumers have stopped there, " +
-		"run `thermocline group reset-offsets %s --topic %s:%d --to-offset %[2]d` here. If it has moved, or is to stay there, leave it out (--groups)"
+// checkDeleted notes the copies for which the source has no offset now, unless the group has read on here.
+func (g *movedGroup) checkDeleted(s *survey) {
+	offsets := g.to.Sorted()
+	if slices.ContainsFunc(offsets, func(ours kadm.OffsetResponse) bool { return !isCopy(ours.Offset, g.copies) }) {
+		return
+	}
 
-	for _, t := range s.moved {
-		for n, ours := range to[t.name] {
-			theirs, kept := from.Lookup(t.name, n)
-			if kept && theirs.At >= 0 && theirs.At != ours.At && isCopy(ours.Offset, copies) {
-				s.add(stuck(fmt.Sprintf(text, ours.At, theirs.At, shellWords([]string{group}), t.name, n)), "group %q in %s/%d", group, t.name, n)
-			}
+	for _, ours := range offsets {
+		if _, kept := g.from.Lookup(ours.Topic, ours.Partition); !kept {
+			command := fmt.Sprintf("delete-offsets %s --topic %s:%d", shellWords([]string{g.name}), ours.Topic, ours.Partition)
+			g.refuse(s, ours.Offset, "has lost its offset in the source since, where it would begin anew", command)
 		}
 	}
+}
+
+// onlyInSource returns the offsets of partitions in which the group has none here, and was never given one.
+func (g *movedGroup) onlyInSource() (offsets []kadm.Offset) {
+	for _, theirs := range g.from.Sorted() {
+		_, here := g.to.Lookup(theirs.Topic, theirs.Partition)
+		noted, hasNote := g.copies.Lookup(theirs.Topic, theirs.Partition)
+
+		if deletedHere := hasNote && noted.At == theirs.At; !here && !deletedHere {
+			offsets = append(offsets, theirs.Offset)
+		}
+	}
+	return offsets
+}
+
+func resetCommand(group string, to kadm.Offset) string {
+	return fmt.Sprintf("reset-offsets %s --topic %s:%d --to-offset %d", shellWords([]string{group}), to.Topic, to.Partition, to.At)
+}
+
+// refuse notes what the group has done in a partition, and the command that does the same here.
+func (g *movedGroup) refuse(s *survey, in kadm.Offset, change, command string) {
+	const text = "it was cut over before, and the group %s. Once its consumers have stopped there, " +
+		"run `thermocline group %s` here. If it has moved, or is to stay there, leave it out (--groups)"
+
+	s.add(stuck(fmt.Sprintf(text, change, command)), "group %q in %s/%d", g.name, in.Topic, in.Partition)
 }

@@ -29,6 +29,34 @@ func TestMirrorLeavesAGroupThatIsSetBackHere(t *testing.T) {
 	m.hasOffsets(map[string]int64{"replays": 10, "goes-on": 90})
 }
 
+func TestCutOverChecksAGroupWhoseMembersHereReadAnotherTopic(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	for _, topic := range []string{"first", "orders"} {
+		m.create(topic, 1)
+		must(t, m.send(m.client(m.from), topic, 100))
+		m.commitIn(m.source, "both", topic, 50)
+	}
+	m.mustMirror("--once")
+	m.mustMirror("--cut-over", "--quiet-for=0", "--topics=first")
+
+	member := m.client(m.to, kgo.ConsumerGroup("both"), kgo.ConsumeTopics("first"), kgo.DisableAutoCommit())
+	must(t, member.PollFetches(m.ctx).Err())
+	must(t, member.CommitUncommittedOffsets(m.ctx))
+	m.succeeds("--verify", "equal")
+
+	deleted, err := m.source.DeleteOffsets(m.ctx, "both", kadm.TopicsSet{"orders": {0: {}}})
+	must(t, errors.Join(err, deleted.Error()))
+	m.refuses(`group "both" in orders/0: its offset is gone in the source`)
+
+	m.commit(m.source, "both", 10)
+	m.refuses(`group "both" in orders/0: it was set back from offset 50 to 10 in the source`)
+
+	member.Close()
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	m.hasOffsets(map[string]int64{"both": 10})
+}
+
 func TestMirrorCopiesNewMetadataOfTheSameOffset(t *testing.T) {
 	t.Parallel()
 	m := smallMigration(t, nil)

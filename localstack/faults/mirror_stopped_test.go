@@ -1,6 +1,8 @@
 package faults_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,24 +23,15 @@ func TestCutOverNamesAGroupThatWentOnInTheSourceAfterAStoppedOne(t *testing.T) {
 	m.create("first", 1)
 	must(t, m.send(m.client(m.from), "first", 100))
 
-	commit := func(in *kadm.Client, group string, at int64) {
-		var offsets kadm.Offsets
-		offsets.AddOffset("first", 0, at, -1)
-		must(t, in.CommitAllOffsets(m.ctx, group, offsets))
-	}
 	for _, group := range []string{"back", "forth", "moved", "idle"} {
-		commit(m.source, group, 50)
+		m.commitIn(m.source, group, "first", 50)
 	}
 	m.mustMirror("--once")
+	m.stopAfter("first")
 
-	// This is all that a cut-over has done if it is stopped after its first topic.
-	altered, err := m.target.AlterTopicConfigs(m.ctx, []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: settings.MirrorOf}}, "first")
-	must(t, err)
-	must(t, altered[0].Err)
-
-	commit(m.source, "back", 10)
-	commit(m.source, "forth", 90)
-	commit(m.target, "moved", 70)
+	m.commitIn(m.source, "back", "first", 10)
+	m.commitIn(m.source, "forth", "first", 90)
+	m.commitIn(m.target, "moved", "first", 70)
 	m.succeeds("--verify --groups=moved|idle", "equal")
 
 	for group, at := range map[string]string{"back": "10", "forth": "90"} {
@@ -48,6 +41,47 @@ func TestCutOverNamesAGroupThatWentOnInTheSourceAfterAStoppedOne(t *testing.T) {
 		must(t, err)
 	}
 	m.succeeds("--cut-over --quiet-for=0", "1 topic cut over")
+}
+
+func TestCutOverNamesAGroupThatBeganOrWasDeletedAfterAStoppedOne(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	m.create("first", 1)
+	must(t, m.send(m.client(m.from), "first", 100))
+
+	for _, group := range []string{"deleted", "moved", "anew-here"} {
+		m.commitIn(m.source, group, "first", 0)
+	}
+	m.mustMirror("--once")
+	m.stopAfter("first")
+
+	m.commitIn(m.source, "begun", "first", 0)
+	m.commitIn(m.target, "moved", "first", 1)
+	deleted, err := m.source.DeleteGroups(m.ctx, "deleted", "moved")
+	must(t, errors.Join(err, deleted.Error()))
+	_, err = m.target.DeleteGroup(m.ctx, "anew-here")
+	must(t, err)
+
+	for _, remedy := range []string{"reset-offsets 'begun' --topic first:0 --to-offset 0", "delete-offsets 'deleted' --topic first:0"} {
+		m.refuses("`thermocline group " + remedy + "`")
+
+		words := strings.Fields("group " + strings.ReplaceAll(remedy, "'", ""))
+		_, err := faults.CLI(m.ctx, binary, append(words, "-b", m.to[0])...)
+		must(t, err)
+	}
+	m.succeeds("--cut-over --quiet-for=0", "1 topic cut over")
+
+	// After a cut-over that has ended, such a group is one that was left out.
+	m.commitIn(m.source, "stays", "first", 0)
+	m.succeeds("--cut-over --quiet-for=0", `warning: first was cut over before, and group "stays" has offsets`)
+}
+
+// stopAfter does all that a cut-over has done if it is stopped after its first topic.
+func (m *migration) stopAfter(topic string) {
+	altered, err := m.target.AlterTopicConfigs(m.ctx, []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: settings.MirrorOf}}, topic)
+	must(m.t, err)
+	must(m.t, altered[0].Err)
 }
 
 // abortFirstBatch writes what a cut-over does before it opens a topic whose only batch is of an open transaction.

@@ -158,8 +158,12 @@ func reassign(t *testing.T, ctx context.Context, adm *kadm.Client, topic string,
 }
 
 func (m *migration) commit(in *kadm.Client, group string, at int64) {
+	m.commitIn(in, group, "orders", at)
+}
+
+func (m *migration) commitIn(in *kadm.Client, group, topic string, at int64) {
 	var offsets kadm.Offsets
-	offsets.AddOffset("orders", 0, at, -1)
+	offsets.AddOffset(topic, 0, at, -1)
 	must(m.t, in.CommitAllOffsets(m.ctx, group, offsets))
 }
 
