@@ -28,7 +28,7 @@ func TestACopiedOffsetIsKnownAfterEachCommit(t *testing.T) {
 	old := kadm.Offset{Topic: "t", At: 50}
 	p := position{pair: &pair{to: log{id: topics["t"].ID, end: 99}}, from: kadm.Offset{Topic: "t", At: 80}, to: old, copied: true}
 	m, s := &mirror{notes: notes{target: target}, say: voice{out: io.Discard, held: map[string]time.Time{}}}, &survey{}
-	m.followGroups(t.Context(), s, []group{{name: "g", positions: []position{p}}})
+	m.followGroups(t.Context(), s, []group{{name: "g", positions: []position{p}}}, false)
 	close(commits)
 
 	state := map[string]kadm.Offset{"g": old, copiesPrefix + "g": old}

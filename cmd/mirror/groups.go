@@ -254,7 +254,7 @@ func (p *position) isDue() bool {
 }
 
 // followGroups commits the source's offsets in the target.
-func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
+func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group, follow bool) {
 	for _, g := range groups {
 		if len(g.stale) > 0 {
 			m.say.once("warning: group %q has offsets here that the source does not show, as if it was deleted there: the cut-over will refuse", g.name)
@@ -289,11 +289,29 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group) {
 			continue
 		}
 
+		// Thousands of groups take minutes, and the process may be suspended. So a cut-over can overtake this round.
+		if follow && !m.target.stillHas(ctx, s, &g) {
+			continue
+		}
+
 		if g.moved && len(due) > 0 {
 			m.say.once("warning: group %q has read in the target, and now gets the offsets that it has in the source: if it has moved, leave it out (--groups)", g.name)
 		}
 		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
 	}
+}
+
+// stillHas tells that a group's offsets in the target are those that the round has found.
+func (c *cluster) stillHas(ctx context.Context, s *survey, g *group) bool {
+	now := c.FetchManyOffsets(ctx, g.name)[g.name]
+	if s.add(fetchError(now), "offsets of group %q", g.name) {
+		return false
+	}
+
+	return !slices.ContainsFunc(g.positions, func(p position) bool {
+		ours, known := now.Fetched.Lookup(p.pair.to.topic, p.pair.to.partition)
+		return known && ours.At != p.to.At
+	})
 }
 
 // checkGroupName fails for a name that Kafka takes, and the target does not.

@@ -116,7 +116,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		m.followStarts(ctx, s)
 		r.groups = m.groups(ctx, s)
 		if len(r.groups) > 0 && (!follow || m.target.stillMirrors(ctx, s)) {
-			m.followGroups(ctx, s, r.groups)
+			m.followGroups(ctx, s, r.groups, follow)
 		}
 		m.overhead = time.Since(began) - copied
 		m.trend.add(sample{time.Now(), m.meter.total(), s.lag()})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -42,6 +43,39 @@ func TestACutOverThatWasSuspendedComparesTheKeysAgain(t *testing.T) {
 
 	if err := cmd.Wait(); err == nil || !strings.Contains(refusal.String(), "1 key would come back") {
 		t.Fatalf("expected a refusal for the erased key, found %v: %s", err, &refusal)
+	}
+}
+
+func TestAMirrorThatACutOverHasOvertakenLeavesItsOffsets(t *testing.T) {
+	t.Parallel()
+	m := smallMigration(t, nil)
+	m.create("orders", 1)
+	must(t, m.send(m.client(m.from), "orders", 100))
+
+	var groups []string
+	for i := range 50 {
+		groups = append(groups, fmt.Sprintf("group-%02d", i))
+		m.commit(m.source, groups[i], 10)
+	}
+
+	following := exec.CommandContext(m.ctx, binary, "mirror", "--from", m.from[0], "-b", m.to[0])
+	must(t, following.Start())
+	for first := groups[0]; m.target.FetchManyOffsets(m.ctx, first)[first].Fetched["orders"][0].At != 10; {
+		must(t, m.ctx.Err())
+	}
+	must(t, following.Process.Signal(syscall.SIGSTOP))
+
+	for _, group := range groups {
+		m.commit(m.source, group, 90)
+	}
+	m.mustMirror("--cut-over", "--quiet-for=0")
+	must(t, following.Process.Signal(syscall.SIGCONT))
+	must(t, following.Wait())
+
+	found := m.target.FetchManyOffsets(m.ctx, groups...)
+	setBack := slices.DeleteFunc(groups, func(group string) bool { return found[group].Fetched["orders"][0].At == 90 })
+	if len(setBack) > 1 {
+		t.Errorf("expected an old offset at most in the group whose commit was under way, found one in %v", setBack)
 	}
 }
 
