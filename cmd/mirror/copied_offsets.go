@@ -134,6 +134,10 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 // checkStale notes those offsets. They are not deleted unasked: nothing tells a group that is to begin anew
 // from one that has moved here, has not read since, and was cleaned up in the source.
 func (s *survey) checkStale(groups []group) {
+	// Deleting the whole group would take its offsets in topics that have moved before.
+	const text = "its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group delete-offsets %s --topic %s:%d), " +
+		"or if it has moved or is new, leave it out (--groups) or add --accept-loss"
+
 	for _, g := range groups {
 		if g.hidden && len(g.stale) > 0 {
 			s.add(stuck("it has offsets here, and the source hides it: grant the source's user DESCRIBE on it, leave it out (--groups), or add --accept-loss"), "group %q", g.name)
@@ -141,8 +145,7 @@ func (s *survey) checkStale(groups []group) {
 		}
 
 		for _, p := range g.stale {
-			s.add(stuck("its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group delete-offsets, "+
-				"or group delete), or if it has moved or is new, leave it out (--groups) or add --accept-loss"), "group %q in %v", g.name, p)
+			s.add(stuck(fmt.Sprintf(text, shellWords([]string{g.name}), p.to.topic, p.to.partition)), "group %q in %v", g.name, p)
 		}
 	}
 }
