@@ -195,6 +195,19 @@ func TestCutOverNamesWhatTheSourceHasInThePlaceOfAForcedAbort(t *testing.T) {
 	must(t, m.send(m.client(m.from), "written", 1))
 	m.refuses("written/0: it was cut over before, and the source has a record or a commit at offset 1")
 	m.mustMirror("--verify", "--exclude=written")
+
+	// The copy ends with two markers, and only the first hides a commit.
+	m.create("twice", 1)
+	first, second := m.runningProducer("twice"), m.client(m.from, kgo.TransactionalID("second"))
+	must(t, errors.Join(second.BeginTransaction(), m.send(second, "twice", 1)))
+	m.mustMirror("--once")
+	m.mustMirror("--cut-over", "--force", "--topics=twice")
+
+	must(t, first.EndTransaction(m.ctx, kgo.TryCommit))
+	m.committed(m.from, "twice", 1)
+	must(t, second.EndTransaction(m.ctx, kgo.TryAbort))
+	m.committed(m.from, "twice", 4)
+	m.refuses("twice/0: it was cut over before, and the source has a record or a commit at offset 2", "--exclude=written")
 }
 
 func TestMirrorSaysThatItCopiesNoSchemasAfterTheCutOver(t *testing.T) {

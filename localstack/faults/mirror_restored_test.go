@@ -1,9 +1,11 @@
 package faults_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -116,6 +118,34 @@ func TestCutOverFromARestoredClusterAsksWhileProducersRun(t *testing.T) {
 	if !strings.Contains(out, "stop the producers and consumers now") || strings.Contains(out, "a transaction is open") {
 		t.Fatalf("expected the question without a wait, found %v: %s", err, out)
 	}
+}
+
+func TestCutOverFromARestoredClusterWaitsForANewTransaction(t *testing.T) {
+	t.Parallel()
+	m := restoredMigration(t, "--skip-offsets")
+	job := m.runningProducer("kept")
+	m.mustMirror("--once", "--topics", "kept")
+
+	// Each of the two waits says so, and ends only with the transaction.
+	for _, flag := range []string{"--ask", "--ask=false"} {
+		running, stop := context.WithCancel(m.ctx)
+		cmd := exec.CommandContext(running, binary, "mirror", "--from", m.from[0], "-b", m.to[0], "--cut-over", "--quiet-for=0", "--topics=kept", flag)
+		out, err := cmd.StdoutPipe()
+		must(t, errors.Join(err, cmd.Start()))
+
+		waited := false
+		for lines := bufio.NewScanner(out); !waited && lines.Scan(); {
+			waited = strings.Contains(lines.Text(), "a transaction is open in kept/0")
+		}
+		stop()
+
+		if err := cmd.Wait(); !waited {
+			t.Fatalf("%s: expected a wait for the transaction, found the end: %v", flag, err)
+		}
+	}
+
+	must(t, job.EndTransaction(m.ctx, kgo.TryCommit))
+	m.succeeds("--cut-over --quiet-for=0 --topics=kept", "1 topic cut over")
 }
 
 func TestCutOverRefusesACopyFromBeforeARestoreOfTheSource(t *testing.T) {

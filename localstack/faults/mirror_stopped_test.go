@@ -63,6 +63,8 @@ func TestCutOverNamesAGroupThatBeganOrWasDeletedAfterAStoppedOne(t *testing.T) {
 	_, err = m.target.DeleteGroup(m.ctx, "anew-here")
 	must(t, err)
 
+	m.succeeds("--verify --groups=moved|anew-here", "equal")
+
 	for _, remedy := range []string{"reset-offsets 'begun' --topic first:0 --to-offset 0", "delete-offsets 'deleted' --topic first:0"} {
 		m.refuses("`thermocline group " + remedy + "`")
 
