@@ -95,6 +95,8 @@ const (
 	// doubles until a write succeeds.
 	pauseMin = 20 * time.Millisecond
 	pauseMax = 5 * time.Second
+	// closedPoll is the pause between two looks at whether a closed shard has opened.
+	closedPoll = 250 * time.Millisecond
 	// tickMin is the shortest pause between two looks at the timers.
 	tickMin = time.Millisecond
 	// fullFor is how long a shard that refused a write for want of room counts as

@@ -39,6 +39,10 @@
 // Should the shard refuse a write for want of it all the same, the coordinator is
 // loaded anew, calls wait meanwhile, and nothing may grow for a while.
 //
+// A shard that has closed for a promotion refuses every write. A Coordinator that is
+// loaded there lets no timer fire, so it can go on answering reads. If the shard opens,
+// it is loaded anew, and members have a whole session to come back.
+//
 // A shard that has no room at the moment (its queue or its log is full) is no
 // failure for a while: the slot stops taking calls, whose queue is bounded, and
 // tries again.

@@ -141,6 +141,36 @@ func TestFailedWriteReloads(t *testing.T) {
 	})
 }
 
+func TestAClosedShardsGroupsStayReadable(t *testing.T) {
+	bubble(t, func(t *testing.T, g *rig) {
+		closeFor := func(token uint64) {
+			if _, err := shard.DoOne(t.Context(), g.gate.runner, shard.ClassSystem, 0, &partition.Close{Token: token}); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		g.runtime.Close()
+		g.options.OffsetsRetention, g.options.RetentionCheck = time.Minute.Milliseconds(), time.Second.Milliseconds()
+		g.start()
+
+		g.commit("g", 0, 1)
+		closeFor(7)
+		<-time.After(2 * time.Minute) // The offset is due to expire.
+
+		loads := g.runtime.Stats().Loads
+		<-time.After(time.Minute)
+		g.want("loads", g.runtime.Stats().Loads, loads)
+		g.want("failures", g.runtime.Stats().WriteFailures, int64(0))
+		g.want("while closed", g.fetch("g"), "0=1")
+
+		closeFor(0)
+		<-time.After(2 * time.Minute)
+		if g.fetch("g") == "0=1" {
+			t.Error("the offset has not expired since the shard has opened")
+		}
+	})
+}
+
 // reloaded waits until a group's slot takes calls again. The slot first hears of
 // what has just happened to its shard: until then it may still refuse as one that
 // does not lead.

@@ -20,6 +20,8 @@ type service[C Call] struct {
 	m    Machine[C]
 	clock
 	due due
+	// closed tells that the shard refused all writes at the loading, since a second site takes the cluster's place.
+	closed bool
 
 	// base is the slot's number before the coordinator's first write; write n
 	// follows the slot's number base+n-1.
@@ -52,6 +54,9 @@ func (v *service[C]) goOn() error {
 	}
 	if v.moving() {
 		return errMoving
+	}
+	if v.closed && !v.shardClosed() {
+		return errOpened
 	}
 	return nil
 }
@@ -118,6 +123,9 @@ func (v *service[C]) wait() (time.Duration, bool) {
 	if len(v.pending) > 0 {
 		return stallRetry, true
 	}
+	if v.closed {
+		return closedPoll, true
+	}
 	at, ok := v.m.Deadline()
 	if !ok || v.blocked() {
 		return 0, false
@@ -158,7 +166,7 @@ func (v *service[C]) pass() (more bool, err error) {
 	}
 	v.answerReads()
 	v.ask()
-	if at, fire := v.due.look(v.m, v.now(), len(in.calls), left); fire {
+	if at, fire := v.due.look(v.m, v.now(), len(in.calls), left); fire && !v.closed {
 		v.m.Tick(at)
 	}
 	v.showWaiting()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/wal/shard"
 	"thermocline/wal/sleep"
@@ -42,6 +43,7 @@ var (
 	errStopped = errors.New("coordinator: stopped")
 	errLost    = errors.New("coordinator: the shard is not led here any more")
 	errMoving  = errors.New("coordinator: the slot is moving between shards")
+	errOpened  = errors.New("coordinator: the shard takes writes again")
 	errWrite   = errors.New("coordinator: a write failed")
 	errFull    = errors.New("coordinator: the shard has no room for a write")
 )
@@ -149,7 +151,7 @@ func (s *slot[C]) run() {
 			return
 		}
 		wrote, err := s.lead(term)
-		if wrote || errors.Is(err, errMoving) {
+		if wrote || errors.Is(err, errMoving) || errors.Is(err, errOpened) {
 			failures = 0
 		}
 		if errors.Is(err, errStopped) || !s.rest(err, backoff.Pause(failures)) {
@@ -202,6 +204,9 @@ func (s *slot[C]) leads(term uint64) bool {
 // moving tells that the slot is frozen, has gone, or has not quite arrived.
 func (s *slot[C]) moving() bool { return s.replica.State().Slot(s.records()).Moving }
 
+// shardClosed tells that the shard refuses all writes.
+func (s *slot[C]) shardClosed() bool { return partition.ClosedFor(s.replica.State()) != 0 }
+
 // lead loads and serves until it cannot go on. wrote tells that a write
 // succeeded, or that none was needed.
 func (s *slot[C]) lead(term uint64) (wrote bool, err error) {
@@ -220,7 +225,7 @@ func (s *slot[C]) lead(term uint64) (wrote bool, err error) {
 	case errors.Is(err, errFull):
 		s.fullUntil = s.r.o.Now().Add(fullFor)
 		fallthrough
-	case errors.Is(err, errWrite) && s.leads(term) && !s.moving():
+	case errors.Is(err, errWrite) && s.leads(term) && !s.moving() && !s.shardClosed():
 		s.r.count.writeFailures.Add(1)
 		s.log.Warn("a coordinator's write failed: it reloads its state", "error", err)
 	}
@@ -308,6 +313,7 @@ func (s *slot[C]) load(term uint64) (*service[C], error) {
 	if err := v.awaitConfirmation(); err != nil {
 		return nil, err
 	}
+	v.closed = s.shardClosed()
 	v.m = s.r.o.New(term, s.nudge)
 	view := s.replica.State().Slot(s.records())
 	v.base = view.Number
