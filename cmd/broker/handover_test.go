@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -183,6 +184,29 @@ func TestABrokerWithoutTheStoreTakesNoChangesOnceShardsHaveClosed(t *testing.T) 
 	_, err = s.store.Delete(t.Context(), []string{format.FolderHandovers.In(info.ID) + info.Owner})
 	s.must(err)
 	until(t, func() error { return createTopicAt(t, bystander, "again") })
+}
+
+func TestKeysThatMayOnlyReadTheCopyWarnOnlyOfASiteThatIsClosed(t *testing.T) {
+	t.Parallel()
+
+	for want, allowed := range map[string]int{"the old site takes writes": 0, "may still refuse writes": 1} {
+		s := startFirstSite(t, 1)
+		p := s.promotion(func() error { return nil })
+
+		copied := faulty.New(s.copied, 1)
+		var handovers atomic.Int64
+		copied.SetHook(func(op faulty.Op) error {
+			if op.Kind != object.OpPut || format.LayoutOf(op.Key).Folder == format.FolderHandovers && handovers.Add(1) <= int64(allowed) {
+				return nil
+			}
+			return object.NewError("put", op.Key, object.ErrDenied, nil)
+		})
+		p.Copy = copied
+
+		if _, _, err := p.Planned(t.Context(), time.Minute); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("after %d writes: expected %q, found %v", allowed, want, err)
+		}
+	}
 }
 
 func TestAClosedReplicaRefusesChangesThatNoHintTellsOf(t *testing.T) {

@@ -170,11 +170,23 @@ func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause err
 	switch err := p.cancel(ctx, h); {
 	case errors.Is(err, errDecided), errors.Is(err, errStaysClosed):
 		return errors.Join(cause, err)
+	case errors.Is(err, object.ErrDenied) && errors.Is(cause, object.ErrDenied) && p.neitherStoreCloses(ctx):
+		return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes. The copy needs keys that may write", cause)
 	case err != nil:
 		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel` with --old-store. "+
 			"If the copy is lost for good, delete %s in the old store, and restart the old brokers", cause, err, storecopy.HandoverKey(p.cluster, p.owner))
 	}
 	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again; see that the copier runs", cause)
+}
+
+// neitherStoreCloses tells whether both stores are seen without a request to close.
+func (p *Promotion) neitherStoreCloses(ctx context.Context) bool {
+	for _, store := range []object.Store{p.Copy, p.Old} {
+		if h, err := storecopy.ReadHandover(ctx, store, p.cluster, p.owner); err != nil || h.Closes() {
+			return false
+		}
+	}
+	return true
 }
 
 // awaitClosed waits until a checkpoint in the old store has all that the old site will ever acknowledge.
