@@ -252,8 +252,12 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	}
 	b.work.Go(func() {
 		if b.witness.Wait(b.ctx) && !o.drill {
-			b.work.Go(func() { b.upkeep.Tables.Run(b.ctx) })
 			b.archiver.Run(b.ctx)
+		}
+	})
+	b.work.Go(func() {
+		if !o.drill && b.awaitUpkeep(b.ctx) {
+			b.upkeep.Tables.Run(b.ctx)
 		}
 	})
 	b.work.Go(b.watchParts)

@@ -66,6 +66,12 @@ func awaitFence(ctx context.Context, b *Broker) {
 	<-ctx.Done()
 }
 
+// awaitUpkeep holds back all that removes records or rows. A store that comes up after the broker
+// may say that the site was replaced, and then they may exist nowhere else. It returns false if ctx ends first.
+func (b *Broker) awaitUpkeep(ctx context.Context) bool {
+	return b.witness.Wait(ctx) && b.fence().Await(ctx)
+}
+
 // whyClosed returns what says why the cluster takes no writes, or nil while it does. Each produce request asks that.
 func (s *storage) whyClosed() func() error {
 	fence := s.fence()

@@ -35,6 +35,8 @@ type firstSite struct {
 	store, copied object.Store
 	size          int
 	settings      []string
+	// hook, unless nil, is that of each new broker's link.
+	hook func(faulty.Op) error
 
 	brokers []*Broker
 	links   []*faulty.Store
@@ -64,6 +66,8 @@ func (s *firstSite) must(err error) {
 
 func (s *firstSite) addBroker() {
 	link := faulty.New(s.store, 1)
+	link.SetHook(s.hook)
+
 	b, err := Start(s.t.Context(), Options{
 		Config: brokerConfig(s.t, len(s.brokers)+1, s.size, s.settings...), Metadata: s.meta,
 		Uploads: object.NewCounted(link), Cold: object.NewCounted(link), Logger: slog.New(slog.DiscardHandler),
@@ -301,6 +305,52 @@ func TestRetentionSparesWhatOnlyAReplacedSiteHas(t *testing.T) {
 	if n := s.export(ends, "t"); n != 1 || len(left) != 1 {
 		t.Errorf("expected one record, found %d, and the list %+v", n, left)
 	}
+}
+
+// The store may serve the broker's other requests seconds before the fence looks again.
+func TestNothingExpiresBeforeTheStoreWasAskedForAHandover(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), startFirstSite(t, 0, "log.retention.check.interval.ms", "10")
+
+	var failedLooks atomic.Int64
+	s.size, s.hook = 1, func(op faulty.Op) error {
+		err := hideHandovers(op)
+		if err != nil {
+			failedLooks.Add(1)
+		}
+		return err
+	}
+	s.addBroker()
+	b := s.brokers[0]
+	until(t, b.Ready)
+
+	cl := client(t, b.KafkaAddr())
+	config := map[string]*string{"retention.ms": kadm.StringPtr("1")}
+	_, err := kadm.NewClient(cl).CreateTopic(ctx, 1, -1, config, "t")
+	s.must(err)
+	_, err = kadm.NewClient(cl).CreateTopic(ctx, 1, -1, map[string]*string{"thermocline.table": kadm.StringPtr("text")}, "rows")
+	s.must(err)
+	s.must(cl.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
+
+	expect := func(begun bool) error {
+		expired, tables := b.upkeep.Stats.Retention.Moves.Load(), len(b.upkeep.Tables.Status())
+		if (expired > 0) != begun || (tables > 0) != begun {
+			return fmt.Errorf("expected upkeep to have begun: %v; found %d expiries and %d tables", begun, expired, tables)
+		}
+		return nil
+	}
+
+	enough := failedLooks.Load() + 3
+	until(t, func() error {
+		s.must(expect(false))
+		if failedLooks.Load() < enough {
+			return errors.New("the fence has not looked again")
+		}
+		return nil
+	})
+
+	s.links[0].SetHook(nil)
+	until(t, func() error { return expect(true) })
 }
 
 // Without the tombstone in the export, the key would live on at the promoted site.

@@ -92,7 +92,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 		return err
 	}
 	b.upkeep = upkeep.New(upkeep.Options{
-		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.witness.Wait, Sealer: b.sealing.Sealer,
+		View: b.view, Settings: b.settings, Store: b.uploads, Reader: b.reader, Ready: b.awaitUpkeep, Sealer: b.sealing.Sealer,
 		AskSnapshot: func(id metadata.ShardID, index uint64) { b.archiver.Ask(id, index) }, Snapshot: b.newest.State, Full: b.uploads.Full, DeleteDelay: b.cfg.DeleteDelay,
 		Window: b.settings.Values().Millis("restore.window.ms"), ScrubInterval: b.cfg.ScrubInterval, StoreMoved: b.marker.Moved(), Logger: b.log,
 		Closed: b.fence().Closes,

@@ -33,8 +33,8 @@ type Options struct {
 	// Store is written to and deleted from, Reader reads the same one.
 	Store  object.Store
 	Reader *index.Reader
-	// Ready waits until the store is known to be the cluster's; false when ctx ends
-	// first.
+	// Ready waits until the store is known to be the cluster's, and Closed can be believed; false when
+	// ctx ends first.
 	Ready func(ctx context.Context) bool
 	// Sealer is a shard's while it is led here.
 	Sealer func(metadata.ShardID) (*tiering.Sealer, bool)

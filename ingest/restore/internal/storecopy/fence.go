@@ -25,6 +25,8 @@ const (
 	fenceOften = 2 * time.Second
 	// fenceWithin bounds one look.
 	fenceWithin = 10 * time.Second
+	// awaitAgain is the shortest pause of somebody who waits for the first looks.
+	awaitAgain = 50 * time.Millisecond
 )
 
 // FenceOptions say where a broker looks for a handover.
@@ -51,6 +53,8 @@ type Fence struct {
 	stored, copied finding
 	// storeRead tells that a look into the cluster's store has succeeded.
 	storeRead atomic.Bool
+	// copyAsked tells that the first look into the copy has ended, whatever came of it.
+	copyAsked atomic.Bool
 	looked    sync.WaitGroup
 	// reading orders the looks into the cluster's store, so that an older response never replaces a newer one.
 	reading chan struct{}
@@ -126,6 +130,27 @@ func (f *Fence) Run(ctx context.Context) {
 // Looked returns once each store was asked for the first time, whatever came of it.
 func (f *Fence) Looked() { f.looked.Wait() }
 
+// Await returns once the cluster's store has said whether there is a handover, and the copy was asked.
+// Until then Closes proves nothing. It returns false if ctx ends first.
+func (f *Fence) Await(ctx context.Context) bool {
+	backoff := sleep.Backoff{Min: awaitAgain, Max: f.Every()}
+
+	for attempt := 0; ; attempt++ {
+		if !f.storeRead.Load() && !f.Closes() {
+			within, cancel := context.WithTimeout(ctx, fenceWithin)
+			_, _ = f.Read(within) // uploads report a store that is away
+			cancel()
+		}
+
+		if f.Closes() || f.storeRead.Load() && (f.o.OpenCopy == nil || f.copyAsked.Load()) {
+			return true
+		}
+		if !sleep.For(ctx, backoff.Pause(attempt)) {
+			return false
+		}
+	}
+}
+
 func (f *Fence) repeat(ctx context.Context, look func(context.Context)) {
 	first := sync.OnceFunc(f.looked.Done)
 	for again := true; again; again = sleep.For(ctx, f.Every()) {
@@ -142,6 +167,8 @@ func (f *Fence) watchCopy(ctx context.Context) {
 
 	// The Watcher reports a copy that cannot be read.
 	f.repeat(ctx, func(ctx context.Context) {
+		defer f.copyAsked.Store(true)
+
 		var err error
 		if store == nil {
 			if store, err = f.o.OpenCopy(ctx); err != nil {

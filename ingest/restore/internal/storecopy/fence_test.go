@@ -251,3 +251,48 @@ func TestAProxysPageIsNoDamagedHandover(t *testing.T) {
 		}
 	})
 }
+
+func TestAwaitEndsOnlyOnceBothStoresWereAsked(t *testing.T) {
+	for _, late := range []string{"own", "copy"} {
+		synctest.Test(t, func(t *testing.T) {
+			own, copied := faulty.New(memory.New(memory.Options{}), 1), faulty.New(memory.New(memory.Options{}), 1)
+			must(t, WriteJSON(t.Context(), own, format.MarkerKey, "a marker"))
+			told := map[string]*faulty.Store{"own": own, "copy": copied}[late]
+			must(t, WriteHandover(t.Context(), told, cluster, "old", (*Handover)(nil).Next(Replaced, "b")))
+
+			// The own store fails at first, and the copy is slow.
+			up := time.Now().Add(fenceWithin / 2)
+			told.SetHook(func(faulty.Op) error {
+				if late == "own" && time.Now().Before(up) {
+					return object.ErrUnavailable
+				}
+				<-time.After(time.Until(up))
+				return nil
+			})
+
+			f := NewFence(FenceOptions{
+				Cluster: cluster, Owner: "old", Store: own, Logger: slog.New(slog.DiscardHandler),
+				OpenCopy: func(context.Context) (object.Store, error) { return struct{ object.Store }{copied}, nil },
+			})
+			go f.Run(t.Context())
+
+			if !f.Await(t.Context()) || !f.Closes() {
+				t.Errorf("the %s store is late: the wait has ended before its handover was known", late)
+			}
+		})
+	}
+}
+
+func TestACopyThatIsAwayHoldsNobodyUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, copied := memory.New(memory.Options{}), faulty.New(memory.New(memory.Options{}), 1)
+		must(t, WriteJSON(t.Context(), own, format.MarkerKey, "a marker"))
+		copied.SetHook(func(faulty.Op) error { return object.ErrUnavailable })
+
+		ctx, cancel := context.WithTimeout(t.Context(), fenceWithin)
+		defer cancel()
+		if !runFence(t, own, copied).Await(ctx) {
+			t.Error("expected the wait to end")
+		}
+	})
+}
