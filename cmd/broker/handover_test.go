@@ -305,6 +305,10 @@ func TestRetentionSparesWhatOnlyAReplacedSiteHas(t *testing.T) {
 	if n := s.export(ends, "t"); n != 1 || len(left) != 1 {
 		t.Errorf("expected one record, found %d, and the list %+v", n, left)
 	}
+
+	if err := b.upkeep.Tables.Reclaim(ctx, b.replicas.All()[0].ID); err == nil || !strings.Contains(err.Error(), "second site") {
+		t.Errorf("expected the tables to know of the second site, found %v", err)
+	}
 }
 
 // The store may serve the broker's other requests seconds before the fence looks again.
@@ -340,7 +344,8 @@ func TestNothingExpiresBeforeTheStoreWasAskedForAHandover(t *testing.T) {
 		return nil
 	}
 
-	enough := failedLooks.Load() + 3
+	// Each duty that waits looks by itself, ever more seldom. So tables have had their turn by then.
+	enough := failedLooks.Load() + 20
 	until(t, func() error {
 		s.must(expect(false))
 		if failedLooks.Load() < enough {

@@ -29,6 +29,8 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 	aborted := End{Offset: 500, Aborted: [][3]int64{{7, 480, 499}}}
 	unended := table(0, 900, 800, 0)
 	unended.unended = map[int][]format.AbortedTransaction{0: {{ProducerID: 7, FirstOffset: 480, LastOffset: 499}}}
+	two := End{Offset: 500, Aborted: [][3]int64{{8, 470, 499}, {7, 480, 499}}}
+	earlier := End{Offset: 500, Aborted: [][3]int64{{7, 460, 469}}}
 
 	for name, c := range map[string]struct {
 		got           End
@@ -51,6 +53,8 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"nothing but that has expired": {aborted, table(0, 500, 500, 0), whole, "480 to 499"},
 		"the old topic still has it":   {aborted, table(0, 900, 480, 0), whole, ""},
 		"it has ended at neither site": {aborted, unended, whole, "500 to 799"},
+		"two were aborted":             {two, table(0, 900, 800, 0), whole, "470 to 799"},
+		"only a later one is unended":  {earlier, unended, whole, "460 to 799"},
 		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string
