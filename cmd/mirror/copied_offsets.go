@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -32,13 +33,16 @@ type notes struct {
 	target *cluster
 	say    *voice
 	groups pattern
-	// denied are the groups for whose notes the target's user lacks a right.
-	denied map[string]bool
+	warned bool
+
+	// denied has the names of the groups for whose notes the target's user lacks a right. Commits add to it side by side.
+	denied sync.Map
 }
 
 // keptFor tells whether a group can have a second one.
 func (n *notes) keptFor(group string) bool {
-	return !n.denied[group] && len(copiesPrefix)+len(group) <= groupNameMax
+	_, denied := n.denied.Load(group)
+	return !denied && len(copiesPrefix)+len(group) <= groupNameMax
 }
 
 // announce returns what the second group has while old is being replaced by next. Both count as copies then,
@@ -84,13 +88,21 @@ func (n *notes) orWithout(group string, err error) error {
 		return err
 	}
 
-	if n.denied == nil {
-		n.denied = map[string]bool{}
+	n.denied.Store(group, true)
+	return nil
+}
+
+// warnOfDenied says once in a run that there are such groups.
+func (n *notes) warnOfDenied() {
+	for range n.denied.Range {
+		if n.warned {
+			return
+		}
+
+		n.warned = true
 		n.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
 			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses", copiesPrefix)
 	}
-	n.denied[group] = true
-	return nil
 }
 
 // goneGroups returns the chosen groups that only the target has.

@@ -40,6 +40,10 @@ func (m cuttingOver) cutOver(ctx context.Context, quiet time.Duration, answers i
 	if err != nil {
 		return err
 	}
+
+	if !r.done() {
+		m.say.line("nobody uses the source: opening %s", count(len(r.mirrors), "topic"))
+	}
 	if err := m.renewCopies(ctx, r.groups); err != nil {
 		return err
 	}
@@ -247,14 +251,16 @@ func (c *choice) allTopics() bool { return c.Topics.text == ".*" && c.Exclude.te
 
 // release makes ordinary topics of mirrors. Those of an earlier cut-over still have their notes if that was stopped.
 func (m *mirror) release(ctx context.Context, topics, earlier []string) error {
-	for _, name := range topics {
-		if err := m.alter(ctx, name, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: settings.MirrorOf}); err != nil {
-			return fmt.Errorf("cutting over %s (the same command does the rest): %w", name, err)
+	var last []string
+	for last = range slices.Chunk(topics, namesAtOnce) {
+		if err := m.target.open(ctx, last); err != nil {
+			return err
 		}
 	}
-	if len(topics) > 0 {
-		m.awaitRelease(ctx, topics[len(topics)-1])
+	if len(last) > 0 {
+		m.awaitRelease(ctx, last)
 	}
+
 	if m.schemas != nil {
 		if err := m.schemas.release(ctx, m.allTopics()); err != nil {
 			return fmt.Errorf("schemas (the same command does the rest): %w", err)
@@ -266,17 +272,36 @@ func (m *mirror) release(ctx context.Context, topics, earlier []string) error {
 	return nil
 }
 
-// awaitRelease gives every broker some seconds to hear of the last cut-over: a producer
+// open lets producers into some mirrors, in any order.
+func (c *cluster) open(ctx context.Context, topics []string) error {
+	answers, failure := c.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: settings.MirrorOf}}, topics...)
+
+	for _, name := range topics {
+		r, err := answers.On(name, nil)
+		if err = cmp.Or(failure, err, refused(r.Err, r.ErrMessage)); err != nil {
+			return fmt.Errorf("cutting over %s (the same command does the rest): %w", name, err)
+		}
+	}
+	return nil
+}
+
+// awaitRelease gives every broker some seconds to hear of the topics that were opened last: a producer
 // that one of them refuses does not try again.
-func (m *mirror) awaitRelease(ctx context.Context, topic string) {
+func (m *mirror) awaitRelease(ctx context.Context, topics []string) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	mirrors := func(b *kgo.Broker) bool {
 		req := kmsg.NewPtrDescribeConfigsRequest()
-		req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{settings.MirrorOf}}}
+		for _, topic := range topics {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{settings.MirrorOf},
+			})
+		}
+
 		resp, err := req.RequestWith(ctx, b)
-		return err == nil && len(resp.Resources) == 1 && len(resp.Resources[0].Configs) == 1 &&
-			resp.Resources[0].Configs[0].Source == kmsg.ConfigSourceDynamicTopicConfig
+		return err == nil && slices.ContainsFunc(resp.Resources, func(r kmsg.DescribeConfigsResponseResource) bool {
+			return len(r.Configs) == 1 && r.Configs[0].Source == kmsg.ConfigSourceDynamicTopicConfig
+		})
 	}
 	for slices.ContainsFunc(m.target.raw.DiscoveredBrokers(), mirrors) && sleep.For(ctx, idle) {
 	}

@@ -10,7 +10,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
 )
+
+// commitsAtOnce bounds the groups whose commits are under way. Each commit waits for the target's disks.
+const commitsAtOnce = 64
 
 // group is a group of the source that has committed offsets in mirrored partitions.
 type group struct {
@@ -112,6 +116,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 			}
 		}
 	}
+	m.notes.warnOfDenied()
 
 	if s.add(m.source.findOutOfRange(ctx, list), "the ends of the source's partitions") {
 		return nil
@@ -255,6 +260,9 @@ func (p *position) isDue() bool {
 
 // followGroups commits the source's offsets in the target.
 func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group, follow bool) {
+	var commits errgroup.Group
+	commits.SetLimit(commitsAtOnce)
+
 	for _, g := range groups {
 		if len(g.stale) > 0 {
 			m.say.once("warning: group %q has offsets here that the source does not show, as if it was deleted there: the cut-over will refuse", g.name)
@@ -297,8 +305,19 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group, fo
 		if g.moved && len(due) > 0 {
 			m.say.once("warning: group %q has read in the target, and now gets the offsets that it has in the source: if it has moved, leave it out (--groups)", g.name)
 		}
-		s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
+		commits.Go(func() error {
+			s.add(m.notes.commitCopies(ctx, g.name, announced, due, copies), "committing for group %q in the target", g.name)
+			return nil
+		})
+
+		// Each commit that is under way when that happens may set its group back.
+		if follow {
+			_ = commits.Wait() // The survey has the errors.
+		}
 	}
+
+	_ = commits.Wait()
+	m.notes.warnOfDenied()
 }
 
 // stillHas tells that a group's offsets in the target are those that the round has found.
@@ -325,6 +344,9 @@ func checkGroupName(name string) error {
 
 // renewCopies commits the copied offsets once more. One that has not changed for days would else expire soon after the cut-over.
 func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
+	commits, ctx := errgroup.WithContext(ctx)
+	commits.SetLimit(commitsAtOnce)
+
 	for _, g := range groups {
 		var copies kadm.Offsets
 		for _, p := range g.positions {
@@ -336,11 +358,14 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 			continue
 		}
 
-		// A group that has got members meanwhile keeps its offsets by itself.
-		err := m.target.CommitAllOffsets(ctx, g.name, copies)
-		if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
-			return fmt.Errorf("committing for group %q in the target (nothing was cut over): %w", g.name, err)
-		}
+		commits.Go(func() error {
+			// A group that has got members meanwhile keeps its offsets by itself.
+			err := m.target.CommitAllOffsets(ctx, g.name, copies)
+			if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
+				return fmt.Errorf("committing for group %q in the target (nothing was cut over): %w", g.name, err)
+			}
+			return nil
+		})
 	}
-	return nil
+	return commits.Wait()
 }
