@@ -164,7 +164,7 @@ func (s *survey) checkStale(groups []group) {
 
 // mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
 func (g *group) mayMiss(p *position) bool {
-	return !g.moved && !p.copied && p.to.At > max(p.from.At, p.pair.from.start)
+	return !g.moved && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
 }
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
@@ -189,7 +189,7 @@ func (s *survey) checkSetBack(groups []group) {
 
 	for _, g := range groups {
 		for _, p := range g.positions {
-			if g.inTarget && p.copied && p.to.At > max(p.from.At, p.pair.from.start) {
+			if g.inTarget && p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start) {
 				s.add(stuck(fmt.Sprintf(text, p.to.At, p.from.At)), "group %q in %v", g.name, p.pair)
 			}
 		}

@@ -41,6 +41,8 @@ type position struct {
 	copied bool
 	// unchanged tells that from is what a mirror has noted last. So no other mirror had anything else to copy.
 	unchanged bool
+	// overruled tells that to was set back in the target, and that from has changed since it was noted.
+	overruled bool
 	// outdated tells a copy whose offset the source has committed again, with other metadata.
 	outdated bool
 	// outOfRange tells that from lies beyond the end of the source's log, where a consumer is told to begin anew.
@@ -191,7 +193,9 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 
 			noted, hasNote := copies.Lookup(topic, p.from.partition)
 			list = append(list, position{
-				pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies), unchanged: hasNote && noted.At == theirs.At,
+				pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies),
+				unchanged: hasNote && noted.At == theirs.At,
+				overruled: hasNote && noted.At != theirs.At && ours.At < noted.At,
 			})
 		}
 	}
@@ -226,6 +230,9 @@ func (p *position) isSetBackHere() bool {
 // isBehind tells that the target's offset has yet to follow the source's forward.
 func (p position) isBehind() bool { return p.to.At < p.wanted().At && !p.isSetBackHere() }
 
+// followsBack tells that the target's offset is known not to be of a consumer that has read on.
+func (p position) followsBack() bool { return p.copied || p.overruled }
+
 // hasReadOn tells of a consumer in the target, also of one that assigns partitions itself and joins no group.
 func (p position) hasReadOn() bool { return p.unchanged && !p.copied && p.to.At > p.from.At }
 
@@ -246,16 +253,16 @@ func (p *position) next() int64 {
 		next = p.to.At
 	} else if p.outOfRange {
 		next = 0
-	} else if !p.copied { // It may have moved, and read on.
+	} else if !p.followsBack() { // It may have moved, and read on.
 		next = max(next, p.to.At)
 	}
 	return max(next, p.pair.from.start, p.pair.to.start)
 }
 
-// isDue tells whether the offset in the target must change. It goes back only if it is known to be a copy:
+// isDue tells whether the offset in the target must change. It goes back only if it is a copy, or was set back there:
 // any other may be of a group that has moved already, and read on.
 func (p *position) isDue() bool {
-	return p.isBehind() || p.to.At > p.wanted().At && p.copied || p.outdated
+	return p.isBehind() || p.to.At > p.wanted().At && p.followsBack() || p.outdated
 }
 
 // followGroups commits the source's offsets in the target.

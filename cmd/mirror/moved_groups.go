@@ -35,8 +35,10 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 	}
 
 	for _, g := range groups {
-		g.checkChanged(s)
-		g.checkDeleted(s)
+		// An offset in another topic tells nothing: it has no note, whether or not the group has read on.
+		own := slices.DeleteFunc(g.to.Sorted(), func(ours kadm.OffsetResponse) bool { return !stopped[ours.Topic] })
+		g.checkChanged(s, own)
+		g.checkDeleted(s, own)
 
 		for _, theirs := range g.onlyInSource() {
 			if stopped[theirs.Topic] {
@@ -101,20 +103,28 @@ func committedIn(topics map[string]bool, r kadm.FetchOffsetsResponse) kadm.Offse
 	return r.Fetched
 }
 
-// checkChanged notes the copies for which the source has another offset now.
-func (g *movedGroup) checkChanged(s *survey) {
-	for _, ours := range g.to.Sorted() {
+// checkChanged notes the offsets of the target for which the source has got another one since.
+func (g *movedGroup) checkChanged(s *survey, offsets []kadm.OffsetResponse) {
+	for _, ours := range offsets {
 		theirs, kept := g.from.Lookup(ours.Topic, ours.Partition)
-		if kept && theirs.At != ours.At && isCopy(ours.Offset, g.copies) {
-			change := fmt.Sprintf("has gone from offset %d to %d in the source since", ours.At, theirs.At)
-			g.refuse(s, ours.Offset, change, resetCommand(g.name, theirs.Offset))
+		if !kept || theirs.At == ours.At {
+			continue
+		}
+
+		noted, hasNote := g.copies.Lookup(ours.Topic, ours.Partition)
+		command := resetCommand(g.name, theirs.Offset)
+
+		switch {
+		case isCopy(ours.Offset, g.copies):
+			g.refuse(s, ours.Offset, fmt.Sprintf("has gone from offset %d to %d in the source since", ours.At, theirs.At), command)
+		case hasNote && noted.At != theirs.At, !hasNote && theirs.At > ours.At:
+			g.refuse(s, ours.Offset, fmt.Sprintf("has gone to offset %d in the source, and to %d here", theirs.At, ours.At), command)
 		}
 	}
 }
 
 // checkDeleted notes the copies for which the source has no offset now, unless the group has read on here.
-func (g *movedGroup) checkDeleted(s *survey) {
-	offsets := g.to.Sorted()
+func (g *movedGroup) checkDeleted(s *survey, offsets []kadm.OffsetResponse) {
 	if slices.ContainsFunc(offsets, func(ours kadm.OffsetResponse) bool { return !isCopy(ours.Offset, g.copies) }) {
 		return
 	}
