@@ -93,6 +93,27 @@ func nameOwnRules(m *mirror, s *survey, from, to map[rule]bool) {
 	}
 }
 
+// nameUncopiedRules names the ACLs that only the source has, and that no round will copy, since their topics are open here.
+// They are not copied unasked: they may have been revoked here since.
+func (m *mirror) nameUncopiedRules(ctx context.Context, s *survey) {
+	if len(s.moved) == 0 {
+		return
+	}
+
+	asIfMirrored := &survey{mirrors: slices.Concat(s.mirrors, s.moved)}
+	from, to, err := m.rules(ctx, asIfMirrored)
+	if err != nil {
+		m.say.once("warning: ACLs are not compared for the topics that were cut over before: %v", err)
+		return
+	}
+
+	for _, r := range without(from, to) {
+		if len(s.mirrors) == 0 || !m.concerns(r, s) {
+			m.say.once("warning: only the source has the ACL %v. It is not copied after a cut-over: if it is needed, add it with thermocline acl", r)
+		}
+	}
+}
+
 // followACLs creates the source's ACLs in the target. It deletes none, since nothing tells
 // a copy from one that was made there; it names those that the source does not have.
 func (m *mirror) followACLs(ctx context.Context, s *survey) error {

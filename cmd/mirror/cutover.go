@@ -156,6 +156,7 @@ func (m cuttingOver) checkFirst(ctx context.Context) error {
 		}
 
 		m.checkRights(ctx, r)
+		m.nameUncopiedRules(ctx, &r.survey)
 		if !m.acceptLoss {
 			m.checkReaders(ctx, &r.survey, r.groups)
 		}

@@ -213,6 +213,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	from, to, err := m.rules(ctx, s)
 	s.add(err, "ACLs")
 	nameOwnRules(m, s, from, to)
+	m.nameUncopiedRules(ctx, s)
 	for _, r := range without(from, to) {
 		lacks("the ACL %v", r)
 	}
