@@ -26,6 +26,7 @@ const (
 // ListAll lists a prefix, and asks again after the last key until nothing more comes, so that a
 // listing which ends early loses nothing.
 func ListAll(ctx context.Context, store object.Store, prefix, after string, fn func(object.Info)) error {
+	_, confirms := store.(confirming)
 	for {
 		from := after
 		err := store.List(ctx, prefix, from, func(i object.Info) bool {
@@ -33,7 +34,7 @@ func ListAll(ctx context.Context, store object.Store, prefix, after string, fn f
 			fn(i)
 			return true
 		})
-		if err != nil || after == from {
+		if err != nil || after == from || confirms {
 			return err
 		}
 	}

@@ -51,6 +51,8 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
+	o.Store = archive.ConfirmingListings(o.Store)
+
 	former, err := formerOwners(ctx, p, &o)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
@@ -336,6 +337,8 @@ func (e *Ends) LeftBehind(ctx context.Context, replaced object.Store) (list []Le
 // Rejoin makes the store of a replaced site, o.To, ready to be a copy of the promoted site's, o.From. Unless
 // discard is set, it fails with ErrLeftBehind if that may lose records or a Remainder, and returns what Ends.LeftBehind does.
 func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind, complete bool, _ error) {
+	o.From, o.To = archive.ConfirmingListings(o.From), archive.ConfirmingListings(o.To)
+
 	last, ends, err := readEnds(ctx, o.From, o.To)
 	if errors.Is(err, errDamagedEnds) {
 		return nil, false, err

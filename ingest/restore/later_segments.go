@@ -139,6 +139,11 @@ func (l *segmentList) follow(ctx context.Context, m *format.Manifest, term, upTo
 		if len(fresh) > 0 {
 			continue
 		}
+		if end < upTo {
+			if err := l.checkNotHidden(ctx, m); err != nil {
+				return nil, err
+			}
+		}
 		later, err := readAll(ctx, l.store, chain)
 		var bad *damagedError
 		if !errors.As(err, &bad) {
@@ -146,6 +151,17 @@ func (l *segmentList) follow(ctx context.Context, m *format.Manifest, term, upTo
 		}
 		found = slices.DeleteFunc(found, func(s segment) bool { return s.key == bad.key }) // what it holds may lie in another one too
 	}
+}
+
+// checkNotHidden fails if no listing has shown a segment of a shard that has some. Only a listing tells of the later ones.
+func (l *segmentList) checkNotHidden(ctx context.Context, m *format.Manifest) error {
+	if len(l.sizes) > 0 || l.unfinished != (format.Name{}) {
+		return nil
+	}
+	if err := archive.CheckUnlistedSegments(ctx, l.store, l.cluster, m); err != nil {
+		return fmt.Errorf("%s: %w", l.store, err)
+	}
+	return nil
 }
 
 // endsBeyondLimit tells a segment of an unfinished round that begins within the copy's limit: a new

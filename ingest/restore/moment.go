@@ -56,6 +56,8 @@ func (p *moment) open(ctx context.Context, o *Options) (err error) {
 		o.Say = func(string, ...any) {}
 	}
 
+	o.Store = archive.ConfirmingListings(o.Store)
+
 	p.Cluster, p.unmarked, err = marker.Cluster(ctx, o.Store)
 	if errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("%s has no %s and no objects of a cluster: is store.url right? %w", o.Store, format.MarkerKey, ErrNothing)

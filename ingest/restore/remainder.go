@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
@@ -44,6 +45,8 @@ func (r *Remainder) Empty() bool {
 
 // FindRemainder compares a promoted site's store with that of the site which it has replaced.
 func FindRemainder(ctx context.Context, promoted, replaced object.Store) (*Remainder, error) {
+	promoted, replaced = archive.ConfirmingListings(promoted), archive.ConfirmingListings(replaced)
+
 	plan, err := Look(ctx, Options{Store: promoted})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", promoted, err)
@@ -198,6 +201,8 @@ type Mended struct {
 // MendAfterMove checks that a restore from a cluster's new store lacks nothing, and copies what it can from the old one.
 // quick leaves out the files of tables.
 func MendAfterMove(ctx context.Context, store, old object.Store, quick bool) (Mended, error) {
+	store, old = archive.ConfirmingListings(store), archive.ConfirmingListings(old)
+
 	mended, err := mend(ctx, storecopy.MendOptions{Store: store, Former: old, Moved: true, Quick: quick})
 	if err != nil {
 		return mended, err

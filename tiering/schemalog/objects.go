@@ -34,16 +34,35 @@ func CheckEntry(body []byte, number uint64) error {
 	return err
 }
 
-// OnlyIn describes the entries of one store's log that another store's lacks. The two logs may
-// have given the same number to different entries.
-func OnlyIn(ctx context.Context, store, other object.Store, cluster string) (entries []string, _ error) {
-	var numbers []uint64
+// EntryNumbers returns those of a store's entries, in ascending order. That there is no later one is checked by name.
+func EntryNumbers(ctx context.Context, store object.Store, cluster string) (numbers []uint64, _ error) {
+	var last uint64
 	err := store.List(ctx, EntriesPrefix(cluster), "", func(i object.Info) bool {
 		if number := EntryNumber(cluster, i.Key); number > 0 {
-			numbers = append(numbers, number)
+			numbers, last = append(numbers, number), number
 		}
 		return true
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	for next := last + 1; ; next++ {
+		_, err := store.Head(ctx, EntryKey(cluster, next))
+		if errors.Is(err, object.ErrNotFound) {
+			return numbers, nil
+		}
+		if err != nil && !errors.Is(err, object.ErrCorrupt) {
+			return nil, err
+		}
+		numbers = append(numbers, next)
+	}
+}
+
+// OnlyIn describes the entries of one store's log that another store's lacks. The two logs may
+// have given the same number to different entries.
+func OnlyIn(ctx context.Context, store, other object.Store, cluster string) (entries []string, _ error) {
+	numbers, err := EntryNumbers(ctx, store, cluster)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", store, err)
 	}

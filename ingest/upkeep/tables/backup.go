@@ -56,7 +56,7 @@ func newestBackup(ctx context.Context, b Bucket, prefix string, least int64, isK
 		return nil, cmp.Or(checkListing(ctx, b, prefix, least), damaged(prefix+metadataName(least), object.ErrNotFound))
 	}
 	if err == nil && number == 0 {
-		return nil, checkIsNew(ctx, b, prefix)
+		return nil, checkHasNoVersion(ctx, b, prefix)
 	}
 	if err != nil || isKnown(number, file) {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables/internal/debezium"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
@@ -309,13 +310,17 @@ func (b Bucket) read(ctx context.Context, prefix string, o iceberg.Object, take 
 	return nil
 }
 
-// sizes lists a table's objects by name.
+// sizes lists the objects of a table that has some, by name. Whatever it leaves out counts as lost.
 func (b Bucket) sizes(ctx context.Context, prefix string) (map[string]int64, error) {
 	sizes := map[string]int64{}
-	err := b.Store.List(ctx, prefix, "", func(i object.Info) bool {
+	err := archive.ConfirmingListings(b.Store).List(ctx, prefix, "", func(i object.Info) bool {
 		sizes[strings.TrimPrefix(i.Key, prefix)] = i.Size
 		return true
 	})
+
+	if err == nil && len(sizes) == 0 {
+		err = object.NewError("list", prefix, object.ErrUnavailable, errors.New("the listing has left out all objects of the table"))
+	}
 	return sizes, err
 }
 

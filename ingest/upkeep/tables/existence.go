@@ -2,6 +2,7 @@ package tables
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,6 +66,23 @@ func checkIsNew(ctx context.Context, b Bucket, prefix string) error {
 		return err
 	}
 	return damaged(prefix+"metadata/", fmt.Errorf("it has no metadata file, and %s says that the table exists", key))
+}
+
+// checkHasNoVersion is checkIsNew for a store that may be a copy, where only the hint tells of a table.
+func checkHasNoVersion(ctx context.Context, b Bucket, prefix string) error {
+	hinted, err := versionIn(ctx, b, prefix+hintName)
+	if err != nil {
+		return err
+	}
+	if hinted == 0 {
+		return checkIsNew(ctx, b, prefix)
+	}
+
+	// The first version may have been committed since the caller's listing.
+	if version, _, err := b.newest(ctx, prefix); err != nil || version > 0 {
+		return err
+	}
+	return cmp.Or(checkListing(ctx, b, prefix, hinted), checkIsNew(ctx, b, prefix))
 }
 
 // checkListing asks for a version that a listing lacks. The advice for a damaged table gives up rows, so that needs proof.

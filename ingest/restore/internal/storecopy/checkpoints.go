@@ -156,7 +156,7 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 	var highest uint64
 	var claims []object.Info
 	var numbers []archive.CutInfo
-	err = r.o.From.List(ctx, format.CutPrefix(r.cluster), r.before(have), func(i object.Info) bool {
+	err = r.polled().List(ctx, format.CutPrefix(r.cluster), r.before(have), func(i object.Info) bool {
 		if strings.HasSuffix(i.Key, claimSuffix) && i.Key > r.claim {
 			claims = append(claims, i)
 		}

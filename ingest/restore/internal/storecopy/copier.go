@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -57,7 +58,8 @@ type Options struct {
 
 // Copier copies one cluster's store. One goroutine uses it, but any may call Progress.
 type Copier struct {
-	o        Options
+	// o has stores that confirm their listings. given has them as they came, for the listings that each round repeats.
+	o, given Options
 	transfer *transfer
 	// tableFiles has an element for each file that is being copied, of all tables together.
 	tableFiles chan struct{}
@@ -78,6 +80,8 @@ type Copier struct {
 
 	// live tells that brokers have just written to the source, so that it is no copy.
 	live bool
+	// following tells that Follow runs the rounds.
+	following bool
 
 	sweeper sweeper
 }
@@ -90,7 +94,10 @@ func New(o Options) *Copier {
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
 	}
-	return &Copier{o: o, transfer: newTransfer(o), tableFiles: make(chan struct{}, max(o.Parallel, 1)), sweeper: sweeper{heads: map[uint64]*format.Cut{}}}
+
+	given := o
+	o.From, o.To = archive.ConfirmingListings(o.From), archive.ConfirmingListings(o.To)
+	return &Copier{o: o, given: given, transfer: newTransfer(o), tableFiles: make(chan struct{}, max(o.Parallel, 1)), sweeper: sweeper{heads: map[uint64]*format.Cut{}}}
 }
 
 // Round copies all that the source has now, and returns how far the copy is then. After an error the
@@ -139,7 +146,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		}
 	}
 
-	r := &round{Copier: c, last: c.state.Newest()}
+	r := &round{Copier: c, last: c.state.Newest(), isRepeated: c.following && !opened}
 	if err := r.readCheckpoints(ctx); err != nil {
 		return false, err
 	}
@@ -210,6 +217,16 @@ type round struct {
 	sourcePoint *Point
 	// apart tells that segments are missing between last and next.
 	apart bool
+	// isRepeated tells that another round follows soon, and finds what a listing has left out of this one.
+	isRepeated bool
+}
+
+// polled is the source for the listings of what is new.
+func (r *round) polled() object.Store {
+	if r.isRepeated {
+		return r.given.From
+	}
+	return r.o.From
 }
 
 // key is the whole key of an object whose name a row has.

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 
+	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -17,6 +18,8 @@ import (
 //
 // missing are the sorted keys of objects that the promoted site has lost. They stay, which makes the copy whole.
 func Discard(ctx context.Context, from, to object.Store, cluster string, missing []string) error {
+	from, to = archive.ConfirmingListings(from), archive.ConfirmingListings(to)
+
 	inSource, stop := finderOf(ctx, from, format.Prefix(cluster, format.KindSegment))
 	defer stop()
 

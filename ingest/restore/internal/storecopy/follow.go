@@ -38,8 +38,8 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 		}
 	}
 
-	c.sweeper.yields = true
-	defer func() { c.sweeper.yields = false }()
+	c.following = true
+	defer func() { c.following = false }()
 
 	var activity activity
 	var failing bool
@@ -123,7 +123,7 @@ type activity struct {
 // busy tells whether a shard has changed lately, or that cannot be known.
 func (a *activity) busy(ctx context.Context, c *Copier) bool {
 	var listed []object.Info
-	for info, err := range listing(ctx, c.o.From, format.FolderProgress.In(c.cluster)) {
+	for info, err := range listing(ctx, c.given.From, format.FolderProgress.In(c.cluster)) {
 		if err != nil {
 			return true
 		}

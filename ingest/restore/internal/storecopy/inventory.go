@@ -292,14 +292,9 @@ func LastSchemaEntry(ctx context.Context, store object.Store, cluster string) (u
 }
 
 // schemaEntries lists the numbers of a store's, in ascending order.
-func schemaEntries(ctx context.Context, store object.Store, cluster string) (numbers []uint64, _ error) {
-	for info, err := range listing(ctx, store, schemalog.EntriesPrefix(cluster)) {
-		if err != nil {
-			return nil, err
-		}
-		if number := schemalog.EntryNumber(cluster, info.Key); number != 0 {
-			numbers = append(numbers, number)
-		}
+func schemaEntries(ctx context.Context, store object.Store, cluster string) (numbers []uint64, err error) {
+	if numbers, err = schemalog.EntryNumbers(ctx, store, cluster); err != nil {
+		return nil, fmt.Errorf("%s: %w", store, err)
 	}
 	return numbers, nil
 }

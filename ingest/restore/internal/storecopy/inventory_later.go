@@ -96,6 +96,12 @@ func (v *inventory) addOthers(ctx context.Context, l *laterSegments, own []objec
 		return nil, err
 	}
 
+	if len(others) == 0 {
+		if err := v.checkOtherLists(ctx, l.shard); err != nil {
+			return nil, err
+		}
+	}
+
 	all := slices.Clone(own)
 	for _, other := range others {
 		if _, there := slices.BinarySearchFunc(own, other.Key, func(i object.Info, key string) int { return cmp.Compare(i.Key, key) }); there {
@@ -111,6 +117,27 @@ func (v *inventory) addOthers(ctx context.Context, l *laterSegments, own []objec
 		}
 	}
 	return all, nil
+}
+
+// checkOtherLists fails if the other store lists no segment of a shard, and has one of those that this store lists.
+func (v *inventory) checkOtherLists(ctx context.Context, shard uint32) error {
+	prefix := fmt.Sprintf("%s%d/", format.Prefix(v.cluster, format.KindSegment), shard)
+	for _, err := range listing(ctx, v.other, prefix) {
+		return err
+	}
+
+	var keys []string
+	for info, err := range listing(ctx, v.store, prefix) {
+		if err != nil {
+			return err
+		}
+		keys = append(keys, info.Key)
+	}
+
+	if err := archive.CheckUnlisted(ctx, v.other, keys...); err != nil {
+		return fmt.Errorf("%s: %w", v.other, err)
+	}
+	return nil
 }
 
 // listLater returns a store's segments that begin within l.

@@ -36,6 +36,8 @@ type MendOptions struct {
 // It reports no segment as missing: a cluster may have deleted those that no read is led to, so a restore's plan judges them.
 // After a promotion it reads those that only this store has, since a merge may have put the former one's records there.
 func Mend(ctx context.Context, o MendOptions) (Found, error) {
+	o.Store, o.Former = archive.ConfirmingListings(o.Store), archive.ConfirmingListings(o.Former)
+
 	found, err := mendOnce(ctx, o)
 	if err != nil || len(found.Lost) == 0 {
 		return found, err

@@ -51,8 +51,14 @@ func (r *round) copySchemas(ctx context.Context) error {
 		}
 	}
 
+	// New records must not arrive before their schemas.
+	source := r.polled()
+	if r.hasNewSegments() {
+		source = r.o.From
+	}
+
 	var fresh []uint64
-	err := r.o.From.List(ctx, prefix, r.schemasAfter, func(i object.Info) bool {
+	err := source.List(ctx, prefix, r.schemasAfter, func(i object.Info) bool {
 		if number := schemalog.EntryNumber(r.cluster, i.Key); number != 0 {
 			fresh = append(fresh, number)
 		}

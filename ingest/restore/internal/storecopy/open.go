@@ -178,7 +178,13 @@ func (c *Copier) takeBack(ctx context.Context, state *State, numbers []uint64) e
 
 // copiedCheckpoints lists the numbers of the copy's checkpoints from one on.
 func (c *Copier) copiedCheckpoints(ctx context.Context, from uint64) (numbers []uint64, err error) {
-	err = c.o.To.List(ctx, format.CutPrefix(c.cluster), c.before(from), func(i object.Info) bool {
+	// A listing that begins at the copier's own checkpoint proves itself by that one, and precedes most writes.
+	store := c.o.To
+	if from > 0 {
+		store = c.given.To
+	}
+
+	err = store.List(ctx, format.CutPrefix(c.cluster), c.before(from), func(i object.Info) bool {
 		if n, err := format.ParseCutKey(c.cluster, i.Key); err == nil && n >= from {
 			numbers = append(numbers, n)
 		}

@@ -171,9 +171,9 @@ type listed struct {
 }
 
 // List implements object.Store.
-func (l listed) List(_ context.Context, prefix, _ string, fn func(object.Info) bool) error {
+func (l listed) List(_ context.Context, prefix, after string, fn func(object.Info) bool) error {
 	for i := 0; i < l.count && prefix == cluster+"/"; i++ {
-		if !fn(object.Info{Key: fmt.Sprintf("%s%010d.seg", prefix, i), Size: int64(len(segmentBody))}) {
+		if key := fmt.Sprintf("%s%010d.seg", prefix, i); key > after && !fn(object.Info{Key: key, Size: int64(len(segmentBody))}) {
 			break
 		}
 	}

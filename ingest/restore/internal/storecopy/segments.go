@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
@@ -28,6 +29,8 @@ type tail struct {
 	skips    bool
 	listed   string
 	segments []*segment
+	// shown tells that a listing has had any key.
+	shown bool
 }
 
 type segment struct {
@@ -53,6 +56,9 @@ func (r *round) copySegments(ctx context.Context) error {
 	tails := r.tails()
 	if err := r.listTails(ctx, tails, limit); err != nil {
 		return err
+	}
+	if err := r.checkTailsShown(ctx, tails); err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
 	}
 	if err := r.checkTailsFit(ctx, tails, limit); err != nil {
 		return err
@@ -143,7 +149,8 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 		known[s.name] = true
 	}
 
-	return r.o.From.List(ctx, prefix, after, func(i object.Info) bool {
+	return r.polled().List(ctx, prefix, after, func(i object.Info) bool {
+		t.shown = true
 		key := strings.TrimPrefix(i.Key, r.cluster+"/")
 		name, err := format.ParseName(key)
 		if err != nil || key == before || known[name] || ofRestore(name) {
@@ -159,6 +166,39 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 		}
 		return true
 	})
+}
+
+// checkTailsShown holds each empty listing against the segments that it should have begun with.
+// A round that is repeated leaves that until a checkpoint has more than the copy.
+func (r *round) checkTailsShown(ctx context.Context, tails []*tail) error {
+	for _, t := range tails {
+		isBehind := len(r.fresh) > 0 && r.newest().tiered(t.shard) > r.next.Shards[t.shard].Index
+		if t.shown || r.isRepeated && !isBehind {
+			continue
+		}
+
+		if t.listed != "" {
+			if err := archive.CheckUnlisted(ctx, r.o.From, r.key(t.listed)); err != nil {
+				return err
+			}
+		}
+		if isBehind {
+			if err := r.checkShardShown(ctx, t.shard); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// checkShardShown fails if the source lists no segment of a shard, and has one that the newest checkpoint refers to.
+func (r *round) checkShardShown(ctx context.Context, id uint32) error {
+	for _, err := range listing(ctx, r.o.From, fmt.Sprintf("%s%d/", format.Prefix(r.cluster, format.KindSegment), id)) {
+		return err
+	}
+
+	snapshot, _ := r.newest().Snapshot(id)
+	return archive.CheckUnlistedSegments(ctx, r.o.From, r.cluster, r.newest().manifests[snapshot.Object])
 }
 
 // ofRestore tells the segment with which a restore skips offsets. Its Raft index is the first of a life. It

@@ -34,8 +34,6 @@ type sweeper struct {
 	snapshots map[format.Name]bool
 	// left are the shards that the sweep has not come to.
 	left []uint32
-	// yields tells that a sweep leaves shards to the next rounds, so that new records do not wait.
-	yields bool
 }
 
 // sweep deletes the checkpoints whose time is over, and then what only they refer to. It is called
@@ -72,7 +70,8 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 			return fmt.Errorf("deleting what has expired of shard %d in the destination: %w", id, err)
 		}
 
-		if c.sweeper.yields && time.Since(began) >= sweepFor {
+		// The next rounds take the other shards, so that new records do not wait.
+		if c.following && time.Since(began) >= sweepFor {
 			break
 		}
 	}
@@ -112,8 +111,8 @@ func (c *Copier) readHeads(ctx context.Context) (cuts []*format.Cut, err error) 
 	if err != nil {
 		return nil, err
 	}
-	if len(numbers) == 0 {
-		return nil, fmt.Errorf("its listing has left out all checkpoints, so nothing expires: %w", object.ErrUnavailable)
+	if newest := c.state.Newest().Checkpoint; !slices.Contains(numbers, newest) {
+		return nil, fmt.Errorf("its listing has left out checkpoint %d, so nothing expires: %w", newest, object.ErrUnavailable)
 	}
 
 	heads := map[uint64]*format.Cut{}

@@ -210,6 +210,8 @@ func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage err
 
 // Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
 func Inspect(ctx context.Context, store object.Store, cluster string) (problems []string, _ error) {
+	store = archive.ConfirmingListings(store)
+
 	point, err := wholePoint(ctx, store, cluster)
 	if errors.Is(err, errUnrecorded) {
 		return []string{err.Error()}, nil
