@@ -114,6 +114,13 @@ func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) (
 	}
 	report.Problems = append(report.Problems, problems...)
 
+	if !p.sampled {
+		if problems, err = plan.ReadRollbacks(ctx, o.Store); err != nil {
+			return err
+		}
+		report.Problems = append(report.Problems, problems...)
+	}
+
 	report.readRecords(ctx, cmd.ErrOrStderr(), client, slices.Clone(partitions))
 	report.readGroupsAndUsers(ctx, kadm.NewClient(client))
 	report.readSchemas(ctx, store, log)

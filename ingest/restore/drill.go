@@ -2,11 +2,16 @@ package restore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore/internal/storecopy"
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/tiering/object"
 )
 
 // Problems holds a plan that was made after Open against what the copier has recorded. It lists what the copy has
@@ -22,6 +27,36 @@ func (p *Promotion) Problems(ctx context.Context, plan *Plan) (problems []string
 	lacking, err := storecopy.Inspect(ctx, p.Copy, p.cluster)
 	isGap := func(problem string) bool { return slices.Contains(problems, problem) }
 	return append(problems, slices.DeleteFunc(lacking, isGap)...), err
+}
+
+// ReadRollbacks reads the earlier versions that the plan takes tables back to, and describes their damage. Look has checked only their sizes.
+func (p *Plan) ReadRollbacks(ctx context.Context, store object.Store) (problems []string, _ error) {
+	bucket := tables.Bucket{Store: archive.ConfirmingListings(store), Cluster: p.Cluster}
+	hasDeletions := p.Copy != nil && p.Copy.RecentMilli != 0 // A copier of 0.3.0 brings none.
+
+	notes, err := tableNotes(p, &Options{}, tableEnds(p))
+	if err != nil {
+		return nil, err
+	}
+
+	topics := outlivingTopics(p)
+	problems = make([]string, len(topics))
+
+	err = eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
+		isNamed := slices.ContainsFunc(p.Gaps, func(g Gap) bool { return g.Topic == t.Name && g.Partition == anyPartition })
+		if isNamed || !mayGoBack(t, notes[t]) {
+			return nil
+		}
+
+		err := tables.ReadRollback(ctx, bucket, t, notes[t], logStarts(p, t), hasDeletions)
+		if tables.Damaged(err) {
+			problems[i] = fmt.Sprintf("the table of %s goes back to a version that is not whole: %v", t.Name, err)
+		} else if !errors.Is(err, tables.ErrNoTable) {
+			return err
+		}
+		return nil
+	})
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" }), err
 }
 
 // SourceIdle is for how long the source had no running cluster, as far as the copy knows. A copier

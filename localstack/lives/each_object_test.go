@@ -138,8 +138,11 @@ func (s scene) drillPasses(copied object.Store) bool {
 	problems, err := p.Problems(s.ctx, plan)
 	s.must(err)
 
+	earlier, err := plan.ReadRollbacks(s.ctx, copied)
+	s.must(err)
+
 	_, err = s.readTables(plan, copied)
-	return len(problems) == 0 && err == nil
+	return len(problems)+len(earlier) == 0 && err == nil
 }
 
 // looksBack is the seed of a cluster whose restore needs an earlier checkpoint, to take a transaction's offsets back.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,6 +77,25 @@ func (s scene) restartWithProgress() {
 	stopped := s.stop()
 	s.writeProgress(stopped)
 	s.must(s.start(stopped))
+}
+
+// A restored cluster claims the checkpoint that it is founded from.
+func TestTheClaimOfARestoreIsMissedOrNeedless(t *testing.T) {
+	for name, play := range harmings {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.restore()
+				s.must(s.round(restore.CopyOptions{}))
+				s.fill()
+
+				s.harmed = func(key string) bool { return strings.HasSuffix(key, ".founded") }
+				if !slices.ContainsFunc(s.to.Keys(), s.harmed) {
+					s.failf("expected a claim, found %v", s.to.Keys())
+				}
+				s.must(play(s, s.to, ""))
+			})
+		})
+	}
 }
 
 func TestEachRareObjectIsMissedOrNeedless(t *testing.T) {

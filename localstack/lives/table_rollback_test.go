@@ -125,6 +125,43 @@ func TestVerifyMendsTheVersionThatATableGoesBackTo(t *testing.T) {
 	})
 }
 
+func TestTheDrillReadsTheVersionThatATableGoesBackTo(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.deleteARow()
+		wanted := time.Now()
+		rows, deletions := slices.Max(tableKeys(s.bucket, "/data/")), slices.Max(tableKeys(s.bucket, deletedKeysSuffix))
+		s.change(p, "d", 2, 3, 4, 5, 6, 7, 8)
+		s.stop()
+
+		o := restore.Options{Store: s.bucket.Store, To: wanted}
+		plan, err := restore.Look(s.ctx, o)
+		s.must(err)
+		s.must(plan.Carry(s.ctx, o, 0))
+		s.must(s.round(restore.CopyOptions{}))
+
+		// Without a data file the table takes a still earlier version.
+		cases := []struct {
+			key  string
+			harm func(*bucket, string)
+		}{
+			{rows, (*bucket).flipByte},
+			{deletions, func(b *bucket, key string) { b.write(key, make([]byte, len(b.read(key)))) }},
+			{deletions, func(b *bucket, key string) { b.take(key) }},
+		}
+		for n, c := range cases {
+			harmed := s.duplicate(s.to)
+			if c.harm(harmed, c.key); s.drillPasses(harmed.Store) {
+				s.failf("case %d: the drill passes without an intact %s", n, c.key)
+			}
+
+			found, said := s.verify(s.bucket.Store, harmed.Store)
+			if !s.drillPasses(harmed.Store) || !slices.Equal(harmed.read(c.key), s.to.read(c.key)) {
+				s.failf("case %d: expected --verify to mend %s, found %+v: %v", n, c.key, found, said.lines)
+			}
+		}
+	})
+}
+
 func TestAYoungCopyKeepsTheRecentVersionsOfATable(t *testing.T) {
 	inScene(t, func(s scene) {
 		p := s.createUpserts()

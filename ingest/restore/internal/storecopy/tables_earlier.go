@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering/iceberg"
 )
 
 // This file copies and mends the earlier versions that a restore may take an upsert table back to.
@@ -73,6 +74,7 @@ func (v *verifier) mendEarlierVersions(ctx context.Context, newest *tables.Backu
 		}
 	}
 
+	var last *tables.Backup
 	for _, version := range earlier {
 		expected := version.Version() < copied[0] || slices.Contains(copied, version.Version())
 
@@ -83,11 +85,38 @@ func (v *verifier) mendEarlierVersions(ctx context.Context, newest *tables.Backu
 		if expected && err == nil {
 			err = v.mendEarlierVersion(ctx, version)
 		}
+		if expected && err == nil {
+			last, err = v.readEarlierVersion(ctx, version, last)
+		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readEarlierVersion audits the files that a version has added since the last one that was read whole, and returns which that is now.
+func (v *verifier) readEarlierVersion(ctx context.Context, version, last *tables.Backup) (*tables.Backup, error) {
+	err := version.Each(ctx, last, func(o iceberg.Object) error {
+		it := tableItem(version, o)
+
+		// Either store may let go of an earlier version at any time.
+		var damage *lossError
+		if err := v.audit.read(ctx, it); !errors.As(err, &damage) {
+			return err
+		}
+		if v.audit.isMissing(ctx, it.key) {
+			return nil
+		}
+
+		_, err := v.audit.checkObject(ctx, it)
+		return err
+	})
+
+	if tables.Damaged(err) {
+		return last, nil
+	}
+	return version, err
 }
 
 func (v *verifier) mendEarlierVersion(ctx context.Context, version *tables.Backup) error {
