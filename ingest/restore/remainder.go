@@ -95,11 +95,11 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	if r.Changes, err = changesSince(ends.Digests, old.Cut, plan.Cut); err != nil {
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
-	oldTables, err := keptTables(ctx, replaced, old)
+	oldTables, err := keptTablesWithRows(ctx, replaced, old)
 	if err != nil {
 		return nil, err
 	}
-	promotedTables, err := keptTables(ctx, promoted, plan)
+	promotedTables, err := keptTablesWithRows(ctx, promoted, plan)
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"thermocline/ingest/partition"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -29,6 +30,8 @@ type keptTable struct {
 	compacted bool
 	// unended has, by partition, the transactions that have not ended at this site. The table has none of their rows.
 	unended map[int][]format.AbortedTransaction
+	// firstRows is what tables.Bucket.FirstRows returns, or nil if that is not known.
+	firstRows map[int32]int64
 }
 
 // keptTables returns those of a plan, in the order of its topics.
@@ -68,6 +71,27 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTabl
 		return nil
 	})
 	return list, err
+}
+
+// keptTablesWithRows is keptTables, and also finds where the rows begin that the tables' own retention has left.
+func keptTablesWithRows(ctx context.Context, store object.Store, plan *Plan) ([]keptTable, error) {
+	list, err := keptTables(ctx, store, plan)
+	if err != nil {
+		return nil, err
+	}
+
+	for i, t := range list {
+		// In an upsert table, an offset without a row may have deleted a key that the other site still has.
+		if t.version == nil || settings.TableOf(t.topic.Config).Upserts() {
+			continue
+		}
+
+		list[i].firstRows, err = tables.Bucket{Store: store, Cluster: plan.Cluster}.FirstRows(ctx, t.topic, t.version)
+		if err != nil && !tables.Damaged(err) {
+			return nil, fmt.Errorf("%s: %w", store, err)
+		}
+	}
+	return list, nil
 }
 
 // reaches tells whether the table goes as far as a partition's log start. Otherwise offsets lie in neither.
@@ -127,7 +151,12 @@ func (t keptTable) rowsWithin(n int, from, to int64) []string {
 		return nil
 	}
 
-	from = max(from, t.version.StartOffset(int32(n)))
+	firstRow, hasRows := t.firstRows[int32(n)]
+	if t.firstRows != nil && !hasRows {
+		return nil
+	}
+
+	from = max(from, t.version.StartOffset(int32(n)), firstRow)
 	to = min(to, t.version.NextOffset(int32(n)))
 	if from >= to {
 		return nil

@@ -26,6 +26,12 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		return t
 	}
 
+	expired := func(firstRows map[int32]int64) keptTable {
+		t := table(0, 900, 800, 0)
+		t.firstRows = firstRows
+		return t
+	}
+
 	aborted := End{Offset: 500, Aborted: [][3]int64{{7, 480, 499}}}
 	unended := table(0, 900, 800, 0)
 	unended.unended = map[int][]format.AbortedTransaction{0: {{ProducerID: 7, FirstOffset: 480, LastOffset: 499}}}
@@ -55,6 +61,9 @@ func TestRowsThatOnlyTheOldTableHasAreNamed(t *testing.T) {
 		"it has ended at neither site": {aborted, unended, whole, "500 to 799"},
 		"two were aborted":             {two, table(0, 900, 800, 0), whole, "470 to 799"},
 		"only a later one is unended":  {earlier, unended, whole, "460 to 799"},
+		"some rows have expired":       {End{Offset: 500}, expired(map[int32]int64{0: 600}), whole, "600 to 799"},
+		"only older rows have expired": {End{Offset: 500}, expired(map[int32]int64{0: 100}), whole, "500 to 799"},
+		"all rows have expired":        {End{Offset: 500}, expired(map[int32]int64{}), whole, ""},
 		"both have the same hole":      {End{Offset: 500}, table(0, 500, 400, 50), table(0, 600, 550, 50), ""},
 	} {
 		var want []string

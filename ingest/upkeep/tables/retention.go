@@ -97,6 +97,33 @@ func (c *change) expireRows(ctx context.Context, e expiry) error {
 	return c.commitRemoval(ctx, c.w.now().UnixMilli(), false)
 }
 
+// FirstRows returns the least offset in a table's files, for each partition that has any. A table's own
+// retention goes by timestamps, so it leaves StartOffset where it is.
+func (b Bucket) FirstRows(ctx context.Context, t *metadata.Topic, v *Version) (map[int32]int64, error) {
+	prefix := b.Prefix(t)
+	list, err := b.manifests(ctx, prefix, v.Current())
+	if err != nil {
+		return nil, err
+	}
+
+	first := map[int32]int64{}
+	for _, m := range list {
+		files, err := b.files(ctx, prefix, m)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, f := range files {
+			for partition, offsets := range f.Offsets {
+				if least, has := first[partition]; !has || offsets[0] < least {
+					first[partition] = offsets[0]
+				}
+			}
+		}
+	}
+	return first, nil
+}
+
 // deletedBefore returns the offsets below which a table that outlives its topic has to give up its rows.
 func (w *writer) deletedBefore(t *metadata.Topic, e *erasure) map[int32]int64 {
 	d := settings.DeletionsOf(t.Config)

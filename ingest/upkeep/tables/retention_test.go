@@ -2,9 +2,11 @@ package tables
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
 )
 
@@ -36,4 +38,35 @@ func TestRowsBeforeATablesStartLeaveToTheMillisecond(t *testing.T) {
 			t.Errorf("%s=%s: expected the rows %s, found %s", c.setting, c.value, c.want, found)
 		}
 	}
+}
+
+func TestFirstRowsFollowATablesOwnRetention(t *testing.T) {
+	p := newPeople(t, time.Hour)
+	*p.log = *newLog(2)
+	p.topic.Shards = make([]metadata.ShardID, 2)
+	p.topic.Config[settings.TableRetention] = "-1"
+
+	start := p.clock.Add(-time.Minute).UnixMilli()
+	p.log.put(1, start-1, []byte("k"), []byte("old"))
+	for _, at := range []int64{start - 1, start, start - 1, start} {
+		p.log.put(0, at, []byte("k"), []byte("v"))
+		settle(t, p.writer, p.topic, &p.progress)
+	}
+
+	expect := func(want map[int32]int64) {
+		t.Helper()
+
+		v, err := p.writer.Load(t.Context(), p.topic)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found, err := p.writer.FirstRows(t.Context(), p.topic, v); err != nil || !maps.Equal(found, want) {
+			t.Errorf("expected %v, found %v and %v", want, found, err)
+		}
+	}
+	expect(map[int32]int64{0: 0, 1: 0})
+
+	p.topic.Config[settings.TableStart] = fmt.Sprint(start)
+	settle(t, p.writer, p.topic, &p.progress)
+	expect(map[int32]int64{0: 1})
 }
