@@ -245,14 +245,18 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 	return ctx.Err()
 }
 
-// checkNoOtherSite refuses if the store that store.copy.url names was promoted already. That is often the lost
-// site's store, so one that does not respond is no obstacle.
+// checkNoOtherSite refuses if the old store tells of another promotion, or the store that store.copy.url names was
+// promoted already. That is often the lost site's store, so one that does not respond is no obstacle.
 func (p *promoting) checkNoOtherSite(ctx context.Context, promotion *restore.Promotion) error {
 	if p.force {
 		return nil
 	}
 
-	err := p.askCopy(ctx, promotion.Copy)
+	err := promotion.CheckNoOtherSite(ctx)
+	if err == nil {
+		err = p.askCopy(ctx, promotion.Copy)
+	}
+
 	if errors.Is(err, restore.ErrReplaced) {
 		return fmt.Errorf("%w. If that site is lost too, add --force, and name its store with --old-store once that is back. Nothing was changed", err)
 	}

@@ -167,11 +167,16 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 	if _, err := p.Open(ctx); err != nil {
 		return nil, nil, 0, err
 	}
+
+	// The fence takes the place of the other promotion's handover, so that is read first.
+	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
+	if other := p.otherPromotion(ctx); other != nil {
+		p.allowFor(other, &o)
+	}
 	if err := p.Fence(ctx); err != nil {
 		return nil, nil, 0, err
 	}
 
-	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
 	for left := promoteAttempts; ; left-- {
 		if plan, err = Look(ctx, o); err != nil {
 			return nil, nil, 0, err
@@ -369,6 +374,9 @@ func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
 		return err
 	}
 
+	if err := p.CheckNoOtherSite(ctx); err != nil {
+		return fmt.Errorf("the promotion of %s is cancelled, but the old site takes no writes: %w", p.Copy, err)
+	}
 	if p.untold != nil && !p.awaitOpened(ctx) {
 		return fmt.Errorf("%w: %w", errStaysClosed, p.untold)
 	}

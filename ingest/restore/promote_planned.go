@@ -168,7 +168,7 @@ func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause err
 	defer cancel()
 
 	switch err := p.cancel(ctx, h); {
-	case errors.Is(err, errDecided), errors.Is(err, errStaysClosed):
+	case errors.Is(err, errDecided), errors.Is(err, errStaysClosed), errors.Is(err, ErrReplaced):
 		return errors.Join(cause, err)
 	case errors.Is(err, object.ErrDenied) && errors.Is(cause, object.ErrDenied) && p.neitherStoreCloses(ctx):
 		return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes. The copy needs keys that may write", cause)

@@ -88,8 +88,11 @@ func offsetsElsewhere(ctx context.Context, store object.Store, newest *format.Cu
 	if h == nil {
 		return 0, err
 	}
-	return h.Skipped + OffsetsToSkip(h.At), nil
+	return offsetsSince(h), nil
 }
+
+// offsetsSince is the same for the site whose promotion has written a handover.
+func offsetsSince(h *storecopy.Handover) int64 { return h.Skipped + OffsetsToSkip(h.At) }
 
 // KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead
 // (partition.Stored.AllowSequenceGaps). Those before 0.4.0 would write it twice.

@@ -142,6 +142,45 @@ func TestACancellationThatMissesTheOldStoreFails(t *testing.T) {
 	})
 }
 
+func TestACancellationFailsIfAnotherCopyWasPromoted(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second := s.duplicate(s.to)
+
+		_, _, _, err := s.open(s.to.Store, s.bucket.Store).AfterLoss(s.ctx)
+		s.must(err)
+
+		s.sleep(time.Second)
+		s.expect(s.open(second.Store, s.bucket.Store).Cancel(s.ctx), restore.ErrReplaced, "takes no writes")
+	})
+}
+
+func TestAPromotionAllowsForOneThatTheOldStoreTellsOf(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second := s.duplicate(s.to)
+
+		// A promotion that was cut off is not another one.
+		s.must(s.open(s.to.Store, s.bucket.Store).Fence(s.ctx))
+		first := s.open(s.to.Store, s.bucket.Store)
+		s.must(first.CheckNoOtherSite(s.ctx))
+		_, _, firstSkip, err := first.AfterLoss(s.ctx)
+		s.must(err)
+
+		s.sleep(time.Second)
+		later := s.open(second.Store, s.bucket.Store)
+		s.expect(later.CheckNoOtherSite(s.ctx), restore.ErrReplaced, "")
+
+		_, _, laterSkip, err := later.AfterLoss(s.ctx)
+		s.must(err)
+		if room := restore.OffsetsToSkip(time.Now()); laterSkip < firstSkip+room {
+			s.failf("expected a skip of at least %d more than %d, found %d", room, firstSkip, laterSkip)
+		}
+	})
+}
+
 func TestABackupDoesNotFollowASiteFromAnotherCopy(t *testing.T) {
 	for name, change := range changesOfStore {
 		t.Run(name, func(t *testing.T) {
