@@ -347,29 +347,6 @@ func (s *schemas) withAdvice(err error, v client.Version) error {
 	return fmt.Errorf("%w; to go on without this subject, name it in --exclude-subjects", err)
 }
 
-// same checks a version that both have. Two registries that each began at 1 may agree in all but the schema.
-func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
-	bare := func(text string) string { return strings.Join(strings.Fields(text), "") }
-	equal := bare(theirs.Text) == bare(ours.Text)
-	if !equal {
-		var found client.Version
-		if err := s.target.Do(ctx, http.MethodPost, client.Path(theirs.Subject, "?deleted=true"), theirs.Schema, &found); orNone(err) != nil {
-			return err
-		}
-		equal = found.ID == ours.ID
-	}
-
-	if !equal || ours.ID != theirs.ID {
-		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source). "+
-			"If the source has deleted that one permanently, %s. Else mirror into a registry that has none of its own",
-			ours.ID, theirs.ID, purgeAdvice(placeOf(theirs), ours.Deleted)))
-	}
-	if ours.Deleted && !theirs.Deleted {
-		return s.checkRevived(ctx, placeOf(theirs))
-	}
-	return nil
-}
-
 func (s *schemas) deleteVersion(ctx context.Context, v client.Version) error {
 	if s.dryRun {
 		return errSchemaMissing

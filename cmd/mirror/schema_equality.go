@@ -1,0 +1,76 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"reflect"
+	"regexp"
+	"slices"
+
+	"thermocline/cmd/registry/client"
+	"thermocline/metadata/schema"
+)
+
+// same checks a version that both have. Two registries that each began at 1 may agree in all but the schema.
+func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
+	equal := sameText(theirs.Schema, ours.Schema)
+	if !equal {
+		var found client.Version
+		if err := s.target.Do(ctx, http.MethodPost, client.Path(theirs.Subject, "?deleted=true"), theirs.Schema, &found); orNone(err) != nil {
+			return err
+		}
+		equal = found.ID == ours.ID
+	}
+
+	if !equal || ours.ID != theirs.ID {
+		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source). "+
+			"If the source has deleted that one permanently, %s. Else mirror into a registry that has none of its own",
+			ours.ID, theirs.ID, purgeAdvice(placeOf(theirs), ours.Deleted)))
+	}
+
+	// Clients carry the rules out, such as those that encrypt a field.
+	if !sameMembers(theirs.Metadata, ours.Metadata) || !sameMembers(theirs.RuleSet, ours.RuleSet) {
+		return stuck("the target has that schema with other metadata or rules: mirror into a registry that has none of its own, " +
+			"or name the subject in --exclude-subjects")
+	}
+
+	if theirs.GUID != "" && ours.GUID != "" && theirs.GUID != ours.GUID {
+		s.tell("warning: schema %d has the GUID %s in the source, and %s here: records that name it by its GUID cannot be decoded here",
+			ours.ID, theirs.GUID, ours.GUID)
+	}
+
+	if ours.Deleted && !theirs.Deleted {
+		return s.checkRevived(ctx, placeOf(theirs))
+	}
+	return nil
+}
+
+// significant matches a string in quotes, or any other character but white space.
+var significant = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\S`)
+
+// sameText tells that two schemas differ at most in their layout, which saves asking the target.
+func sameText(theirs, ours schema.Schema) bool {
+	// An import replaces "latest" with a number.
+	sameReference := func(a, b schema.Reference) bool {
+		return a.Name == b.Name && a.Subject == b.Subject && (a.Version == b.Version || a.Version == schema.Latest)
+	}
+
+	return cmp.Or(theirs.Type, schema.Avro) == cmp.Or(ours.Type, schema.Avro) &&
+		slices.EqualFunc(theirs.References, ours.References, sameReference) &&
+		slices.Equal(significant.FindAllString(theirs.Text, -1), significant.FindAllString(ours.Text, -1))
+}
+
+// sameMembers compares two JSON objects as the target stores them: null is the same as nothing.
+func sameMembers(theirs, ours json.RawMessage) bool {
+	members := func(object json.RawMessage) (all map[string]any) {
+		_ = json.Unmarshal(object, &all) // An absent object has none.
+		maps.DeleteFunc(all, func(_ string, value any) bool { return value == nil })
+		return all
+	}
+
+	return maps.EqualFunc(members(theirs), members(ours), reflect.DeepEqual)
+}
