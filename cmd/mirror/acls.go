@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
 )
 
 // rule is one ACL.
@@ -24,6 +26,14 @@ type rule struct {
 // String says what the rule allows or denies.
 func (r rule) String() string {
 	return fmt.Sprintf("%v %v for %q from %s on %v %v %q", r.permission, r.operation, r.principal, r.host, r.pattern, r.resource, r.name)
+}
+
+// allowsOn tells whether the rule allows something on a topic, by its name or a prefix of that.
+func (r rule) allowsOn(topic string) bool {
+	if r.resource != kmsg.ACLResourceTypeTopic || r.permission != kmsg.ACLPermissionTypeAllow {
+		return false
+	}
+	return topic == r.name || r.pattern == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(topic, r.name)
 }
 
 // rules lists all ACLs of a cluster.
@@ -61,7 +71,62 @@ func (m *mirror) rules(ctx context.Context, s *survey) (from, to map[rule]bool, 
 			err = stuck("the source has some, and the target allows everything: set super.users there, or give --acls=false")
 		}
 	}
+	if err == nil {
+		err = m.withhold(ctx, s, from, to)
+	}
 	return from, to, err
+}
+
+// withhold takes out of from what the target lacks for topics that have been cut over, since it may have been revoked there.
+// What a mirror needs too is left in.
+func (m *mirror) withhold(ctx context.Context, s *survey, from, to map[rule]bool) error {
+	mirrored := names(slices.Concat(s.mirrors, s.missing))
+	unneeded := slices.DeleteFunc(without(from, to), func(r rule) bool { return slices.ContainsFunc(mirrored, r.allowsOn) })
+
+	// A topic that has moved may since have been left out, or deleted in the source.
+	unpaired := slices.DeleteFunc(slices.Clone(s.unpaired), func(topic string) bool {
+		return !slices.ContainsFunc(unneeded, func(r rule) bool { return r.allowsOn(topic) })
+	})
+	moved, err := m.target.movedAmong(ctx, unpaired)
+	if err != nil {
+		return err
+	}
+	moved = append(moved, names(s.moved)...)
+
+	for _, r := range unneeded {
+		if slices.ContainsFunc(moved, r.allowsOn) {
+			delete(from, r)
+		}
+	}
+	return nil
+}
+
+// movedAmong returns those topics of the target that are known to have been cut over. Its user needs no rights on them.
+func (c *cluster) movedAmong(ctx context.Context, topics []string) (moved []string, _ error) {
+	for some := range slices.Chunk(topics, namesAtOnce) {
+		req := kmsg.NewPtrDescribeConfigsRequest()
+		for _, topic := range some {
+			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{settings.MirrorOf, settings.EpochBase},
+			})
+		}
+
+		resp, err := req.RequestWith(ctx, c.raw)
+		if err != nil {
+			return nil, err
+		}
+
+		for _, r := range resp.Resources {
+			own := map[string]bool{}
+			for _, setting := range r.Configs {
+				own[setting.Name] = setting.Source == kmsg.ConfigSourceDynamicTopicConfig
+			}
+			if own[settings.EpochBase] && !own[settings.MirrorOf] {
+				moved = append(moved, r.ResourceName)
+			}
+		}
+	}
+	return moved, nil
 }
 
 // concerns tells whether a rule is to be copied. What denies always is: a rule for a prefix
@@ -96,8 +161,13 @@ func nameOwnRules(m *mirror, s *survey, from, to map[rule]bool) {
 // nameUncopiedRules names the ACLs that only the source has, and that no round will copy, since their topics are open here.
 // They are not copied unasked: they may have been revoked here since.
 func (m *mirror) nameUncopiedRules(ctx context.Context, s *survey) {
-	if len(s.moved) == 0 {
+	if len(s.moved)+len(s.unpaired) == 0 {
 		return
+	}
+
+	due, _, err := m.rules(ctx, s)
+	if err != nil && len(s.mirrors) > 0 {
+		return // The round, or --verify, has that error.
 	}
 
 	asIfMirrored := &survey{mirrors: slices.Concat(s.mirrors, s.moved)}
@@ -108,7 +178,7 @@ func (m *mirror) nameUncopiedRules(ctx context.Context, s *survey) {
 	}
 
 	for _, r := range without(from, to) {
-		if len(s.mirrors) == 0 || !m.concerns(r, s) {
+		if len(s.mirrors)+len(s.missing) == 0 || !due[r] {
 			m.say.once("warning: only the source has the ACL %v. It is not copied after a cut-over: if it is needed, add it with thermocline acl", r)
 		}
 	}

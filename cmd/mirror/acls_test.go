@@ -38,3 +38,53 @@ func TestALaterCutOverNamesTheACLsThatItDoesNotCopy(t *testing.T) {
 	cutOver(s.first+"|"+s.second, `LITERAL TOPIC "first"`)
 	cutOver(".*", `LITERAL TOPIC "first"`, `PREFIXED TOPIC "not-there-yet"`)
 }
+
+func TestAnACLThatWasRevokedAfterItsCutOverDoesNotComeBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		pattern         kadm.ACLPattern
+		on, exclude     string
+		deleted, needed bool
+	}{
+		"a prefix":                       {pattern: kadm.ACLPatternPrefixed, on: "app.fi"},
+		"a prefix of an excluded topic":  {pattern: kadm.ACLPatternPrefixed, on: "app.fi", exclude: "app.first"},
+		"a topic that is gone in source": {pattern: kadm.ACLPatternLiteral, on: "app.first", deleted: true},
+		"a prefix of a mirror too":       {pattern: kadm.ACLPatternPrefixed, on: "app.", needed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSweep(t, startBroker(t), startBroker(t), "app.", 0)
+
+			var out strings.Builder
+			isThereAfter := func(topics, exclude string) bool {
+				m := s.mirror(topics)
+				m.ACLs, m.say.out = true, &out
+				must(t, m.Exclude.Set(exclude))
+				must(t, cuttingOver{m}.cutOver(s.ctx, 0, nil))
+
+				rules, err := s.target.rules(s.ctx)
+				must(t, err)
+				return len(rules) > 0
+			}
+
+			acl := kadm.NewACLs().Topics(c.on).ResourcePatternType(c.pattern).Allow("User:app").AllowHosts("*").Operations(kadm.OpWrite)
+			_, err := s.source.CreateACLs(s.ctx, acl)
+			must(t, err)
+			if !isThereAfter(s.first, "") {
+				t.Fatal("expected the ACL to be copied with its topic")
+			}
+
+			_, err = s.target.DeleteACLs(s.ctx, acl)
+			must(t, err)
+			if c.deleted {
+				_, err = s.source.DeleteTopic(s.ctx, s.first)
+				must(t, err)
+			}
+
+			back := isThereAfter(".*", c.exclude)
+			named := strings.Contains(out.String(), "only the source has the ACL")
+			if back != c.needed || named == c.needed {
+				t.Errorf("expected it copied: %v, or else named. Found it copied: %v, and:\n%s", c.needed, back, &out)
+			}
+		})
+	}
+}

@@ -369,7 +369,7 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 			// A group that has got members meanwhile keeps its offsets by itself.
 			err := m.target.CommitAllOffsets(ctx, g.name, copies)
 			if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
-				return fmt.Errorf("committing for group %q in the target (nothing was cut over): %w", g.name, err)
+				return fmt.Errorf("committing for group %q in the target (nothing was cut over: run the same command again): %w", g.name, err)
 			}
 			return nil
 		})

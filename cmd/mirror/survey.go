@@ -22,6 +22,8 @@ type survey struct {
 	pairs []*pair // of the mirrors, by topic and number
 	// onlyInTarget are the names of chosen topics that the source does not show.
 	onlyInTarget []string
+	// unpaired are the names of all the target's topics that are not chosen, or that the source does not show.
+	unpaired []string
 	// sourceID names the source's cluster.
 	sourceID string
 }
@@ -83,8 +85,12 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 
 	s.sourceID = from.Cluster
 	for _, d := range to.Topics.Sorted() {
-		if _, inSource := from.Topics[d.Topic]; m.chosen(d) && !inSource {
+		_, inSource := from.Topics[d.Topic]
+		if m.chosen(d) && !inSource {
 			s.onlyInTarget = append(s.onlyInTarget, d.Topic)
+		}
+		if !m.chosen(d) || !inSource {
+			s.unpaired = append(s.unpaired, d.Topic)
 		}
 	}
 
