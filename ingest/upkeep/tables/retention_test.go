@@ -56,11 +56,11 @@ func TestFirstRowsFollowATablesOwnRetention(t *testing.T) {
 	expect := func(want map[int32]int64) {
 		t.Helper()
 
-		v, err := p.writer.Load(t.Context(), p.topic)
+		v, err := p.Load(t.Context(), p.topic)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if found, err := p.writer.FirstRows(t.Context(), p.topic, v); err != nil || !maps.Equal(found, want) {
+		if found, err := p.FirstRows(t.Context(), p.topic, v); err != nil || !maps.Equal(found, want) {
 			t.Errorf("expected %v, found %v and %v", want, found, err)
 		}
 	}
