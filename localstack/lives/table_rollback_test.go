@@ -1,6 +1,8 @@
 package lives
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +12,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 )
 
@@ -125,19 +128,80 @@ func TestVerifyMendsTheVersionThatATableGoesBackTo(t *testing.T) {
 	})
 }
 
+func TestOneVerifyMendsATableThatIsLostWhole(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.copyBeforeATableGoesBack()
+
+		for _, lost := range []string{"", "/metadata/", ".metadata.json"} {
+			harmed := s.duplicate(s.to)
+			for _, key := range tableKeys(harmed, lost) {
+				harmed.take(key)
+			}
+
+			found, said := s.verify(s.bucket.Store, harmed.Store)
+			if lacking := without(s.to.Keys(), harmed.Keys()); len(lacking) > 0 || !s.drillPasses(harmed.Store) {
+				s.failf("without the objects that have %q, --verify has found %+v, and the copy lacks %v: %v", lost, found, lacking, said.lines)
+			}
+		}
+	})
+}
+
+// copyBeforeDeletionsGoBack is copyBeforeATableGoesBack for a Debezium table. It returns two files of the version that this goes back to.
+func (s scene) copyBeforeDeletionsGoBack() (rows, deletions string) {
+	p := s.deleteARow()
+	wanted := time.Now()
+	rows, deletions = slices.Max(tableKeys(s.bucket, "/data/")), slices.Max(tableKeys(s.bucket, deletedKeysSuffix))
+	s.change(p, "d", 2, 3, 4, 5, 6, 7, 8)
+	s.stop()
+
+	o := restore.Options{Store: s.bucket.Store, To: wanted}
+	plan, err := restore.Look(s.ctx, o)
+	s.must(err)
+	s.must(plan.Carry(s.ctx, o, 0))
+
+	s.must(s.round(restore.CopyOptions{}))
+	return rows, deletions
+}
+
+// unreadable is a store that fails to deliver one object.
+type unreadable struct {
+	object.Store
+	key string
+}
+
+// GetRange implements object.Store.
+func (u unreadable) GetRange(ctx context.Context, key string, at int64, p []byte) (int, error) {
+	if key == u.key {
+		return 0, object.ErrUnavailable
+	}
+	return u.Store.GetRange(ctx, key, at, p)
+}
+
+func TestTheDrillMissesEarlierDeletionsOnlyIfTheCopierBringsThem(t *testing.T) {
+	inScene(t, func(s scene) {
+		_, deletions := s.copyBeforeDeletionsGoBack()
+		plan := s.plan(s.to.Store)
+
+		problems, err := plan.ReadRollbacks(s.ctx, unreadable{s.to.Store, deletions})
+		if len(problems) > 0 || !errors.Is(err, object.ErrUnavailable) {
+			s.failf("expected an outage, found %v and %v", problems, err)
+		}
+
+		s.to.take(deletions)
+		if problems, err = plan.ReadRollbacks(s.ctx, s.to.Store); len(problems) != 1 || err != nil {
+			s.failf("expected one problem, found %v and %v", problems, err)
+		}
+
+		plan.Copy.RecentMilli = 0
+		if problems, err = plan.ReadRollbacks(s.ctx, s.to.Store); len(problems) > 0 || err != nil {
+			s.failf("expected no problem after a copier of 0.3.0, found %v and %v", problems, err)
+		}
+	})
+}
+
 func TestTheDrillReadsTheVersionThatATableGoesBackTo(t *testing.T) {
 	inScene(t, func(s scene) {
-		p := s.deleteARow()
-		wanted := time.Now()
-		rows, deletions := slices.Max(tableKeys(s.bucket, "/data/")), slices.Max(tableKeys(s.bucket, deletedKeysSuffix))
-		s.change(p, "d", 2, 3, 4, 5, 6, 7, 8)
-		s.stop()
-
-		o := restore.Options{Store: s.bucket.Store, To: wanted}
-		plan, err := restore.Look(s.ctx, o)
-		s.must(err)
-		s.must(plan.Carry(s.ctx, o, 0))
-		s.must(s.round(restore.CopyOptions{}))
+		rows, deletions := s.copyBeforeDeletionsGoBack()
 
 		// Without a data file the table takes a still earlier version.
 		cases := []struct {

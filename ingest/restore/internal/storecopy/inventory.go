@@ -315,17 +315,14 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, point *Point) e
 			return err
 		}
 
-		backup, err := tables.Bucket{Store: v.store, Cluster: v.cluster}.Recorded(ctx, prefix, point.Tables[prefix])
-		switch {
-		case backup != nil:
+		backup, err := v.newestVersion(ctx, prefix, point.Tables[prefix])
+		if backup != nil {
 			if err = v.table(ctx, backup); err == nil {
 				err = v.deletedKeys(ctx, backup, point.DeletedKeys[prefix])
 			}
 			if err == nil {
 				err = v.wayBack(ctx, backup, cluster.Restored.Cut)
 			}
-		case err == nil || tables.Damaged(err):
-			err = v.noTable(ctx, prefix, err)
 		}
 
 		if tables.Damaged(err) {
@@ -335,6 +332,21 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, point *Point) e
 		}
 	}
 	return nil
+}
+
+// newestVersion returns a table's, or nil. One that noTable has brought back may lack more, so it is checked like any other.
+func (v *inventory) newestVersion(ctx context.Context, prefix string, recorded int64) (*tables.Backup, error) {
+	bucket := tables.Bucket{Store: v.store, Cluster: v.cluster}
+
+	backup, err := bucket.Recorded(ctx, prefix, recorded)
+	if backup != nil || err != nil && !tables.Damaged(err) {
+		return backup, err
+	}
+
+	if err := v.noTable(ctx, prefix, err); err != nil {
+		return nil, err
+	}
+	return bucket.Recorded(ctx, prefix, recorded)
 }
 
 // wayBack checks what a table needs if a restore takes it back. restore is the checkpoint of the last one.
