@@ -279,3 +279,18 @@ func TestAnEntryUnderAnotherNumberIsDamaged(t *testing.T) {
 		}
 	})
 }
+
+// failingHeads is a store that does not tell whether it has an object.
+type failingHeads struct{ object.Store }
+
+// Head implements object.Store.
+func (failingHeads) Head(context.Context, string) (object.Info, error) {
+	return object.Info{}, object.ErrUnavailable
+}
+
+func TestAnOutageIsNotTheEndOfTheLog(t *testing.T) {
+	numbers, err := EntryNumbers(t.Context(), failingHeads{memory.New(memory.Options{})}, "c")
+	if !errors.Is(err, object.ErrUnavailable) {
+		t.Errorf("expected an outage, found %v and %v", numbers, err)
+	}
+}
