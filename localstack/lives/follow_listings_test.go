@@ -14,7 +14,7 @@ import (
 	"thermocline/tiering/object"
 )
 
-// This file has empty listings meet a following copier, which confirms fewer than one that runs once.
+// This file has empty listings meet a copier in its later rounds. One that follows confirms fewer than one that runs once.
 
 // hiding is a store whose next listings of a folder are empty.
 type hiding struct {
@@ -114,5 +114,20 @@ func TestAFollowingCopierListsEachShardOnceWhileNothingIsNew(t *testing.T) {
 		if listings, shards := plenty-from.left.Load(), len(s.plan(s.to).Shards); !succeeded || listings != int64(shards) {
 			s.failf("expected a round with %d listings of segments, found %d", shards, listings)
 		}
+	})
+}
+
+// No checkpoint tells of the new segment, so only the copy's last one shows that the listing is wrong.
+func TestASingleRoundNoticesThatNoSegmentIsListed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		p := s.history.partitions()[0]
+		s.write(p, nil)
+		s.writable(p.key()).upload()
+
+		from := &hiding{Store: s.bucket.Store, folder: format.KindSegment.Folder()}
+		from.left.Store(1 << 30)
+		s.expect(s.round(restore.CopyOptions{From: from}), object.ErrUnavailable, "its listing has left out")
 	})
 }
