@@ -40,15 +40,18 @@ type forgetful struct {
 	object.Store
 	unverified sync.Map
 	segments   atomic.Int64
-	// after is called with the number of segments so far.
+	// after is called with the number of segments so far. Meanwhile it has the turn, for which other segments wait.
 	after func(int64)
+	turn  chan struct{}
 }
 
 // Put implements object.Store.
 func (f *forgetful) Put(_ context.Context, key string, body object.Body, o object.PutOptions) error {
 	f.unverified.Store(key, object.Info{Size: body.Size(), CRC32C: o.CRC32C, HasCRC: true})
 	if strings.HasSuffix(key, ".seg") {
+		f.turn <- struct{}{}
 		f.after(f.segments.Add(1))
+		<-f.turn
 	}
 	return nil
 }
@@ -89,20 +92,25 @@ func putRun(t *testing.T, store object.Store, segments int) format.RunRow {
 	return run
 }
 
+// heapObjects waits until all other goroutines are blocked: what they allocate during a collection would count as live.
 func heapObjects() int64 {
+	synctest.Wait()
+
 	var stats runtime.MemStats
 	runtime.GC()
 	runtime.ReadMemStats(&stats)
 	return int64(stats.HeapObjects)
 }
 
-func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) {
+func TestMemoryDoesNotGrowWithTheObjects(t *testing.T) { synctest.Test(t, copyManySegments) }
+
+func copyManySegments(t *testing.T) {
 	count := int64(*manySegments)
 	source := memory.New(memory.Options{})
 	run := putRun(t, source, *manySegments)
 
 	var early, late atomic.Int64
-	destination := &forgetful{after: func(n int64) {
+	destination := &forgetful{turn: make(chan struct{}, 1), after: func(n int64) {
 		switch n {
 		case count / 10:
 			early.Store(heapObjects())
@@ -185,10 +193,12 @@ func (l listed) Head(context.Context, string) (object.Info, error) {
 	return object.Info{Size: int64(len(segmentBody))}, nil
 }
 
-func TestAMovesMemoryDoesNotGrowWithTheObjects(t *testing.T) {
+func TestAMovesMemoryDoesNotGrowWithTheObjects(t *testing.T) { synctest.Test(t, moveManySegments) }
+
+func moveManySegments(t *testing.T) {
 	count := int64(*manySegments)
 	var early, late atomic.Int64
-	destination := &forgetful{Store: memory.New(memory.Options{}), after: func(n int64) {
+	destination := &forgetful{Store: memory.New(memory.Options{}), turn: make(chan struct{}, 1), after: func(n int64) {
 		switch n {
 		case count / 10:
 			early.Store(heapObjects())
