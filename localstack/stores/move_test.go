@@ -90,7 +90,13 @@ func (c *cluster) restart(i int) {
 func (o *operator) copyAll(from string, c *cluster) {
 	ctx, written := within(o.T), c.records()
 	must(o.T, faults.Until(ctx, "the copy has all records", func() error {
-		run(o.T, "store", "copy", "--from", from, "--to", o.stores.writeSecond)
+		// A new cluster takes records some seconds before it has its first checkpoint.
+		_, err := processes.Command(ctx, binary, "store", "copy", "--from", from, "--to", o.stores.writeSecond)
+		if err != nil && strings.Contains(err.Error(), "has no checkpoint") {
+			return err
+		}
+		must(o.T, err)
+
 		copied, err := processes.Command(ctx, binary, "replay", topic, "--store", o.stores.readSecond, "--quiet", "--format", placeFormat)
 		if err != nil {
 			return err
