@@ -139,8 +139,13 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 func (m *mirror) create(ctx context.Context, t *topic) error {
 	var epoch int32
 	for _, p := range t.from.Partitions {
+		// The epoch base cannot be changed later, and a restored source begins far above 0.
+		if p.Leader < 0 && p.LeaderEpoch < 0 {
+			return fmt.Errorf("its partition %d has no leader in the source", p.Partition)
+		}
 		epoch = max(epoch, p.LeaderEpoch)
 	}
+
 	base := strconv.Itoa(int(epoch) + epochRoom)
 	r, err := m.target.CreateTopic(ctx, int32(len(t.from.Partitions)), -1, map[string]*string{settings.MirrorOf: &t.origin, settings.EpochBase: &base}, t.name)
 	if errors.Is(err, kerr.TopicAlreadyExists) {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 func expectTrouble(t *testing.T, s *survey, says string) {
@@ -90,4 +92,29 @@ func TestAnOpenTopicWhoseEndIsNotToldIsNotTakenForEmpty(t *testing.T) {
 	s := &survey{moved: []*topic{{name: "t", to: kadm.TopicDetail{Partitions: kadm.PartitionDetails{0: {}}}}}}
 	(&mirror{source: source, target: target}).checkMoved(t.Context(), s)
 	expectTrouble(t, s, errUnanswered.Error())
+}
+
+func TestNoMirrorIsMadeWhileALeaderEpochIsUnknown(t *testing.T) {
+	var bases []string
+	target := faked(t, "target", kmsg.CreateTopics, func(req kmsg.Request) kmsg.Response {
+		for _, c := range req.(*kmsg.CreateTopicsRequest).Topics[0].Configs {
+			if c.Name == settings.EpochBase {
+				bases = append(bases, *c.Value)
+			}
+		}
+		return &kmsg.CreateTopicsResponse{Topics: []kmsg.CreateTopicsResponseTopic{{Topic: "new"}}}
+	})
+	m := &mirror{target: target}
+
+	partitions := kadm.PartitionDetails{0: {LeaderEpoch: 3}, 1: {Partition: 1, Leader: -1, LeaderEpoch: -1}}
+	missing := &topic{name: "new", from: kadm.TopicDetail{Partitions: partitions}}
+	s := &survey{missing: []*topic{missing}}
+	m.followTopics(t.Context(), s)
+	expectTrouble(t, s, "partition 1 has no leader")
+
+	// Kafka tells the epoch of a partition that is offline.
+	partitions[1] = kadm.PartitionDetail{Partition: 1, Leader: -1, LeaderEpoch: 1_000_002}
+	if err := m.create(t.Context(), missing); err != nil || !slices.Equal(bases, []string{"1100002"}) {
+		t.Errorf("expected one topic, with a base above the source's epochs, found %v and %v", bases, err)
+	}
 }
