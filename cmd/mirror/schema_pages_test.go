@@ -1,9 +1,12 @@
 package mirror
 
 import (
+	"encoding/json"
+	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"testing"
 
 	"thermocline/cmd/cli"
@@ -46,5 +49,30 @@ func TestSchemasBeyondTheFirstPageOfAListAreCopied(t *testing.T) {
 			m.target.expect("GET /subjects", `["a","b","c"]`)
 			m.target.expect("GET /subjects/a/versions", "[1,2,3]")
 		})
+	}
+}
+
+func TestAListWithoutAnEndIsRefused(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		first, _ := strconv.Atoi(r.FormValue("offset"))
+		page := make([]int, maxListed/4)
+		for i := range page {
+			page[i] = first + i
+		}
+
+		if err := json.NewEncoder(w).Encode(page); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+
+	c, err := (&client.Address{URLs: server.URL}).Open(&cli.Cluster{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	if all, err := listAll[int32](t.Context(), c, "/subjects/a/versions", false); !lasts(err) {
+		t.Errorf("expected a refusal, found %d entries and %v", len(all), err)
 	}
 }
