@@ -280,17 +280,22 @@ func TestAnEntryUnderAnotherNumberIsDamaged(t *testing.T) {
 	})
 }
 
-// failingHeads is a store that does not tell whether it has an object.
-type failingHeads struct{ object.Store }
+// sameHeads is a store that gives every HEAD request the same response.
+type sameHeads struct {
+	object.Store
+	err error
+}
 
 // Head implements object.Store.
-func (failingHeads) Head(context.Context, string) (object.Info, error) {
-	return object.Info{}, object.ErrUnavailable
+func (s sameHeads) Head(context.Context, string) (object.Info, error) {
+	return object.Info{}, s.err
 }
 
 func TestAnOutageIsNotTheEndOfTheLog(t *testing.T) {
-	numbers, err := EntryNumbers(t.Context(), failingHeads{memory.New(memory.Options{})}, "c")
-	if !errors.Is(err, object.ErrUnavailable) {
-		t.Errorf("expected an outage, found %v and %v", numbers, err)
+	for _, response := range []error{object.ErrUnavailable, object.ErrCorrupt, nil} {
+		numbers, err := EntryNumbers(t.Context(), sameHeads{memory.New(memory.Options{}), response}, "c")
+		if !errors.Is(err, object.ErrUnavailable) {
+			t.Errorf("%v for every key: expected an outage, found %v and %v", response, numbers, err)
+		}
 	}
 }

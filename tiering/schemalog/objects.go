@@ -47,16 +47,44 @@ func EntryNumbers(ctx context.Context, store object.Store, cluster string) (numb
 		return nil, err
 	}
 
+	unlisted, err := EntriesAfter(ctx, store, cluster, last)
+	if err != nil {
+		return nil, err
+	}
+	return append(numbers, unlisted...), nil
+}
+
+// EntriesAfter asks a store by name for the entries that follow one, since a listing that ends there proves nothing.
+func EntriesAfter(ctx context.Context, store object.Store, cluster string, last uint64) (numbers []uint64, _ error) {
 	for next := last + 1; ; next++ {
-		_, err := store.Head(ctx, EntryKey(cluster, next))
-		if errors.Is(err, object.ErrNotFound) {
-			return numbers, nil
+		found, err := hasEntry(ctx, store, cluster, next)
+		if !found {
+			return numbers, err
 		}
-		if err != nil && !errors.Is(err, object.ErrCorrupt) {
+
+		// No log has an entry 0, but a web server in the store's place has every key.
+		found, err = hasEntry(ctx, store, cluster, 0)
+		if found {
+			err = object.NewError("head", EntryKey(cluster, 0), object.ErrUnavailable, errors.New("something has responded for an object that no store has"))
+		}
+		if err != nil {
 			return nil, err
 		}
+
 		numbers = append(numbers, next)
 	}
+}
+
+// hasEntry counts a damaged entry too.
+func hasEntry(ctx context.Context, store object.Store, cluster string, number uint64) (bool, error) {
+	_, err := store.Head(ctx, EntryKey(cluster, number))
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return false, nil
+	case errors.Is(err, object.ErrCorrupt):
+		return true, nil
+	}
+	return err == nil, err
 }
 
 // OnlyIn describes the entries of one store's log that another store's lacks. The two logs may

@@ -67,7 +67,7 @@ func (r *round) copySchemas(ctx context.Context) error {
 
 	// A later round lists again, but this one may be the only one.
 	if err == nil && first && len(fresh) == 0 {
-		fresh, err = r.unlistedSchemas(ctx)
+		fresh, err = schemalog.EntriesAfter(ctx, r.o.From, r.cluster, schemalog.EntryNumber(r.cluster, r.schemasAfter))
 	}
 	if err != nil {
 		return fmt.Errorf("the source %s: %w", r.o.From, err)
@@ -96,17 +96,6 @@ func (r *round) copySchemas(ctx context.Context) error {
 	}
 	_, err = r.mirror(ctx, format.FolderSchemaPacks.In(r.cluster))
 	return err
-}
-
-// unlistedSchemas asks the source for the entries after the copy's last, since an empty listing proves nothing.
-func (r *round) unlistedSchemas(ctx context.Context) (numbers []uint64, _ error) {
-	for next := schemalog.EntryNumber(r.cluster, r.schemasAfter) + 1; ; next++ {
-		found, err := isWhole(ctx, r.o.From, schemalog.EntryKey(r.cluster, next))
-		if !found {
-			return numbers, err
-		}
-		numbers = append(numbers, next)
-	}
 }
 
 // copySchema copies the next entry that the source lists.
