@@ -20,7 +20,11 @@ func (p *Promotion) otherPromotion(ctx context.Context) *storecopy.Handover {
 	defer cancel()
 
 	there, err := storecopy.ReadHandover(within, p.Old, p.cluster, p.owner)
-	if err != nil || !there.Final() {
+	if err != nil {
+		p.Say("WARNING: the old store does not tell whether another copy was promoted. If one was, both sites may give out the same offsets: %v", err)
+		return nil
+	}
+	if !there.Final() {
 		return nil
 	}
 

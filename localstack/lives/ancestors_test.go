@@ -181,6 +181,21 @@ func TestAPromotionAllowsForOneThatTheOldStoreTellsOf(t *testing.T) {
 	})
 }
 
+func TestAPromotionWarnsOfAHandoverThatItCannotRead(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		s.bucket.write(clusterID+"/handovers/first", []byte("{"))
+
+		said, promotion := &output{}, s.open(s.to.Store, s.bucket.Store)
+		promotion.Say = said.say
+		s.must(promotion.CheckNoOtherSite(s.ctx))
+		if !said.has("does not tell whether another copy was promoted") {
+			s.failf("expected a warning, found %q", said.lines)
+		}
+	})
+}
+
 func TestABackupDoesNotFollowASiteFromAnotherCopy(t *testing.T) {
 	for name, change := range changesOfStore {
 		t.Run(name, func(t *testing.T) {
