@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -8,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"reflect"
-	"regexp"
 	"slices"
 
 	"thermocline/cmd/registry/client"
@@ -49,8 +49,14 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 	return nil
 }
 
-// significant matches a string in quotes, or any other character but white space.
-var significant = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\S`)
+// withoutLayout takes the white space out of JSON. In Protobuf that can matter, as where a line ends a comment.
+func withoutLayout(text string) string {
+	var compact bytes.Buffer
+	if json.Compact(&compact, []byte(text)) != nil {
+		return text
+	}
+	return compact.String()
+}
 
 // sameText tells that two schemas differ at most in their layout, which saves asking the target.
 func sameText(theirs, ours schema.Schema) bool {
@@ -61,7 +67,7 @@ func sameText(theirs, ours schema.Schema) bool {
 
 	return cmp.Or(theirs.Type, schema.Avro) == cmp.Or(ours.Type, schema.Avro) &&
 		slices.EqualFunc(theirs.References, ours.References, sameReference) &&
-		slices.Equal(significant.FindAllString(theirs.Text, -1), significant.FindAllString(ours.Text, -1))
+		withoutLayout(theirs.Text) == withoutLayout(ours.Text)
 }
 
 // sameMembers compares two JSON objects as the target stores them: null is the same as nothing.

@@ -12,17 +12,21 @@ func TestAVersionOfTheTargetsOwnIsComparedInAllItsParts(t *testing.T) {
 		refers  = `{"schema":"[\"null\",\"F\"]","references":[{"name":"F","subject":"base","version":1}]}`
 		ruled   = `{"schema":"\"int\"","ruleSet":{"domainRules":[{"name":"hide","type":"ENCRYPT"}]}}`
 		tagged  = `{"schema":"\"int\"","metadata":{"properties":{"owner":"billing"}}}`
+		proto   = `{"schemaType":"PROTOBUF","schema":"syntax='proto2'; message A{ // old\n optional string c=1 [default='New York'];\n}"}`
 		another = "the target has another schema there"
 	)
 
 	for name, c := range map[string]struct{ theirs, ours, want string }{
-		"a space in a string": {city, strings.Replace(city, "New York", "NewYork", 1), another},
-		"a reference":         {refers, strings.Replace(refers, `"version":1`, `"version":2`, 1), another},
-		"the format":          {`{"schema":"{\"type\":\"null\",\"title\":\"t\"}","schemaType":"JSON"}`, `{"schema":"{\"type\":\"null\",\"title\":\"t\"}"}`, another},
-		"rules there":         {ruled, intSchema, "other metadata or rules"},
-		"rules here":          {intSchema, ruled, "other metadata or rules"},
-		"metadata":            {tagged, intSchema, "other metadata or rules"},
-		"nothing":             {ruled, ruled, ""},
+		"a space in a string":   {city, strings.Replace(city, "New York", "NewYork", 1), another},
+		"a reference":           {refers, strings.Replace(refers, `"version":1`, `"version":2`, 1), another},
+		"the format":            {`{"schema":"{\"type\":\"null\",\"title\":\"t\"}","schemaType":"JSON"}`, `{"schema":"{\"type\":\"null\",\"title\":\"t\"}"}`, another},
+		"rules there":           {ruled, intSchema, "other metadata or rules"},
+		"rules here":            {intSchema, ruled, "other metadata or rules"},
+		"metadata":              {tagged, intSchema, "other metadata or rules"},
+		"a space in Protobuf":   {proto, strings.Replace(proto, "New York", "NewYork", 1), another},
+		"a field commented out": {proto, strings.Replace(proto, `old\n`, "old", 1), another},
+		"Protobuf's layout":     {proto, strings.Replace(proto, "c=1", "c = 1", 1), ""},
+		"nothing":               {ruled, ruled, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMigration(t, nil)
