@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,9 +24,11 @@ const fetchBytes = 4 << 20
 type cluster struct {
 	*kadm.Client
 	raw *kgo.Client
+	// probesDenied tells that the user may not ask whether the coordinators are at work.
+	probesDenied atomic.Bool
 }
 
-func newCluster(cl *kgo.Client) *cluster { return &cluster{kadm.NewClient(cl), cl} }
+func newCluster(cl *kgo.Client) *cluster { return &cluster{Client: kadm.NewClient(cl), raw: cl} }
 
 // log is a partition as one cluster has it.
 type log struct {

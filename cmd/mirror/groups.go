@@ -64,9 +64,9 @@ func hadMembers(g kadm.ListedGroup) bool { return g.ProtocolType != "" }
 
 // groups lists the chosen groups, with their offsets in both clusters.
 func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
-	from, fromErr := m.source.ListGroups(ctx)
+	from, fromErr := m.listGroups(ctx, m.source, s.fromCoordinators)
 	s.add(fromErr, "the source's groups")
-	to, err := m.target.ListGroups(ctx)
+	to, err := m.listGroups(ctx, m.target, s.toCoordinators)
 	if s.add(err, "the target's groups") {
 		return nil
 	}

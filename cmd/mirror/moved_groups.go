@@ -53,8 +53,8 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 
 // movedGroups returns the chosen groups that the source has, or that have notes.
 func (m *mirror) movedGroups(ctx context.Context, s *survey) (groups []movedGroup) {
-	from, fromErr := m.source.ListGroups(ctx)
-	to, toErr := m.target.ListGroups(ctx)
+	from, fromErr := m.listGroups(ctx, m.source, s.fromCoordinators)
+	to, toErr := m.listGroups(ctx, m.target, s.toCoordinators)
 	if s.add(fromErr, "the source's groups") || s.add(toErr, "the target's groups") {
 		return nil
 	}

@@ -47,6 +47,9 @@ func (m *mirror) warnOfHiddenGroups(ctx context.Context, groups []group) {
 		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
 	case !allowed:
 		m.say.once("warning: the source's user lacks DESCRIBE on the cluster, so groups that it may not describe are hidden, and stay behind. It sees %s", groupNames(groups))
+	case m.source.probesDenied.Load():
+		m.say.once("warning: the source's user lacks DESCRIBE on the groups %s*, so groups can be missed while a broker there starts or stops. It sees %s",
+			copiesPrefix, groupNames(groups))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
 )
 
@@ -26,6 +27,8 @@ type survey struct {
 	unpaired []string
 	// sourceID names the source's cluster.
 	sourceID string
+	// fromCoordinators and toCoordinators count the partitions of __consumer_offsets that each cluster shows.
+	fromCoordinators, toCoordinators int
 }
 
 // topic is a topic of the source, and what the target has of it.
@@ -84,6 +87,9 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	}
 
 	s.sourceID = from.Cluster
+	s.fromCoordinators = len(from.Topics[metadata.OffsetsTopic].Partitions)
+	s.toCoordinators = len(to.Topics[metadata.OffsetsTopic].Partitions)
+
 	for _, d := range to.Topics.Sorted() {
 		_, inSource := from.Topics[d.Topic]
 		if m.chosen(d) && !inSource {

@@ -8,20 +8,9 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-
-	"thermocline/metadata"
 )
 
 // The source may have records and commits that a round does not find, although it is whole.
-
-// checkCoordinators notes if the source hides groups. Each broker lists those that it coordinates, and nobody the rest.
-func (s *survey) checkCoordinators(topics kadm.TopicDetails) {
-	for _, p := range topics[metadata.OffsetsTopic].Partitions.Sorted() {
-		if p.Leader < 0 {
-			s.add(errors.New("it has no leader, so its groups are not listed"), "%s/%d in the source", p.Topic, p.Partition)
-		}
-	}
-}
 
 // checkLogEnds notes records above the source's high watermarks. With acks=1 they have been acknowledged.
 func (m cuttingOver) checkLogEnds(ctx context.Context, s *survey) {

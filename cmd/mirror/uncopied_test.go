@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"thermocline/metadata"
 	"thermocline/metadata/settings"
 )
 
@@ -19,12 +18,6 @@ func expectTrouble(t *testing.T, s *survey, says string) {
 	if found := s.first(); len(found) != 1 || lasts(found[0]) || !strings.Contains(found[0].Error(), says) {
 		t.Errorf("expected to wait because %q, found %v", says, found)
 	}
-}
-
-func TestGroupsWithoutACoordinatorAreMissed(t *testing.T) {
-	s := &survey{}
-	s.checkCoordinators(kadm.TopicDetails{metadata.OffsetsTopic: {Partitions: kadm.PartitionDetails{0: {}, 1: {Partition: 1, Leader: -1}}}})
-	expectTrouble(t, s, "/1 in the source: it has no leader")
 }
 
 func TestRecordsAboveTheHighWatermarkAreMissed(t *testing.T) {

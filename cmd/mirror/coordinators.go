@@ -1,0 +1,91 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"thermocline/metadata"
+)
+
+// Each broker lists the groups that it coordinates now. Nobody lists those of a partition of __consumer_offsets that has
+// no leader, or whose leader has yet to take it over, and nobody says so. A broker that starts can need many seconds for that.
+
+// kafkaCoordinators is the default of offsets.topic.num.partitions.
+const kafkaCoordinators = 50
+
+// checkCoordinators notes the partitions without a leader. That takes no right on any group.
+func (s *survey) checkCoordinators(topics kadm.TopicDetails) {
+	for _, p := range topics[metadata.OffsetsTopic].Partitions.Sorted() {
+		if p.Leader < 0 {
+			s.add(errors.New("it has no leader, so its groups are not listed"), "%s/%d in the source", p.Topic, p.Partition)
+		}
+	}
+}
+
+// listGroups lists a cluster's groups, and fails if a coordinator's may be missing. It returns those that it has found all the same.
+// partitions are those of __consumer_offsets, or 0 if the cluster does not show that topic.
+func (m *mirror) listGroups(ctx context.Context, c *cluster, partitions int) (kadm.ListedGroups, error) {
+	groups, err := c.ListGroups(ctx)
+	if err != nil || m.acceptLoss || c.probesDenied.Load() {
+		return groups, err
+	}
+
+	// A probe would make the topic in a Kafka that has never had a group.
+	if partitions == 0 && len(groups) == 0 {
+		return groups, nil
+	}
+	if err := c.probeCoordinators(ctx, partitions); err != nil {
+		return groups, err
+	}
+
+	// A coordinator that moves once is at work before the probes, or after them.
+	later, err := c.ListGroups(ctx)
+	maps.Copy(groups, later)
+	return groups, err
+}
+
+// probeCoordinators asks each for the offsets of a group that does not exist. Unlike a listing, that fails until it is at work.
+func (c *cluster) probeCoordinators(ctx context.Context, partitions int) error {
+	probes := map[string]bool{}
+	addProbes(probes, kafkaPartitionOf, cmp.Or(partitions, kafkaCoordinators))
+	addProbes(probes, metadata.CoordinatorSlot, cmp.Or(partitions, metadata.CoordinatorSlots))
+
+	for _, r := range c.FetchManyOffsets(ctx, slices.Collect(maps.Keys(probes))...) {
+		switch err := fetchError(r); {
+		case isDenied(err):
+			c.probesDenied.Store(true) // The broker logs each refusal.
+		case err != nil:
+			return fmt.Errorf("some may not be listed, since a coordinator is not at work: %w", err)
+		}
+	}
+	return nil
+}
+
+// addProbes adds a group's name for each partition.
+func addProbes(probes map[string]bool, partitionOf func(group string, partitions int) uint32, partitions int) {
+	covered := map[uint32]bool{}
+
+	for i := 0; len(covered) < partitions; i++ {
+		// With the number at its end, a name would have few of Java's hash codes modulo 31.
+		name := fmt.Sprint(copiesPrefix, i, ".probe")
+		if p := partitionOf(name, partitions); !covered[p] {
+			covered[p] = true
+			probes[name] = true
+		}
+	}
+}
+
+// kafkaPartitionOf is where Kafka keeps a group whose name is in ASCII.
+func kafkaPartitionOf(group string, partitions int) uint32 {
+	var hash int32
+	for _, char := range group {
+		hash = 31*hash + char
+	}
+	return uint32(max(hash, -hash)) % uint32(partitions)
+}
