@@ -83,11 +83,11 @@ func (m *mirror) withhold(ctx context.Context, s *survey, from, to map[rule]bool
 	mirrored := names(slices.Concat(s.mirrors, s.missing))
 	unneeded := slices.DeleteFunc(without(from, to), func(r rule) bool { return slices.ContainsFunc(mirrored, r.allowsOn) })
 
-	// A topic that has moved may since have been left out, or deleted in the source.
-	unpaired := slices.DeleteFunc(slices.Clone(s.unpaired), func(topic string) bool {
+	// The survey does not know that a topic has moved if it is left out, or if the source has deleted it or fails to describe it.
+	concerned := slices.DeleteFunc(slices.Clone(s.inTarget), func(topic string) bool {
 		return !slices.ContainsFunc(unneeded, func(r rule) bool { return r.allowsOn(topic) })
 	})
-	moved, err := m.target.movedAmong(ctx, unpaired)
+	moved, err := m.target.movedAmong(ctx, concerned)
 	if err != nil {
 		return err
 	}
@@ -161,7 +161,7 @@ func nameOwnRules(m *mirror, s *survey, from, to map[rule]bool) {
 // nameUncopiedRules names the ACLs that only the source has, and that no round will copy, since their topics are open here.
 // They are not copied unasked: they may have been revoked here since.
 func (m *mirror) nameUncopiedRules(ctx context.Context, s *survey) {
-	if len(s.moved)+len(s.unpaired) == 0 {
+	if len(s.inTarget) == len(s.mirrors) {
 		return
 	}
 

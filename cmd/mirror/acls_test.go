@@ -3,9 +3,13 @@ package mirror
 import (
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestALaterCutOverNamesTheACLsThatItDoesNotCopy(t *testing.T) {
@@ -86,5 +90,61 @@ func TestAnACLThatWasRevokedAfterItsCutOverDoesNotComeBack(t *testing.T) {
 				t.Errorf("expected it copied: %v, or else named. Found it copied: %v, and:\n%s", c.needed, back, &out)
 			}
 		})
+	}
+}
+
+// beforeReading is a hook that does something once, before the first answer to a kind of request is used.
+type beforeReading struct {
+	key  kmsg.Key
+	once sync.Once
+	do   func()
+}
+
+func (b *beforeReading) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == b.key.Int16() {
+		b.once.Do(b.do)
+	}
+}
+
+func TestARevokedACLDoesNotComeBackWhileItsTopicIsDeletedInTheSource(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	must(t, cuttingOver{s.mirror(s.first)}.cutOver(s.ctx, 0, nil))
+
+	_, err := s.source.CreateACLs(s.ctx, kadm.NewACLs().Topics(s.first).ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app").AllowHosts("*").Operations(kadm.OpWrite))
+	must(t, err)
+
+	// A survey lists the source's topics, then the target's, and then asks for their settings.
+	deletion := &beforeReading{key: kmsg.Metadata, do: func() {
+		if _, err := s.source.DeleteTopic(s.ctx, s.first); err != nil {
+			t.Error(err)
+		}
+	}}
+	m := s.mirror(".*")
+	m.ACLs = true
+	m.target = connect(t, s.target.raw.OptValue(kgo.SeedBrokers).([]string)[0], kgo.WithHooks(deletion))
+	r := m.round(s.ctx, false)
+
+	rules, err := s.target.rules(s.ctx)
+	must(t, err)
+	if len(rules) > 0 || len(r.mirrors) != 1 {
+		t.Errorf("expected one mirror and no ACL, found %v and %v", names(r.mirrors), rules)
+	}
+}
+
+func TestOnlyACLsThatAllowSomethingOnAnOpenTopicAreWithheld(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	must(t, cuttingOver{s.mirror(s.first)}.cutOver(s.ctx, 0, nil))
+
+	allowed := rule{resource: kmsg.ACLResourceTypeTopic, name: s.first, permission: kmsg.ACLPermissionTypeAllow}
+	denied, onMirror := allowed, allowed
+	denied.permission = kmsg.ACLPermissionTypeDeny
+	onMirror.name = s.second
+
+	from := map[rule]bool{allowed: true, denied: true, onMirror: true}
+	must(t, s.mirror("").withhold(s.ctx, &survey{inTarget: []string{s.first, s.second}}, from, nil))
+	if from[allowed] || !from[denied] || !from[onMirror] {
+		t.Errorf("expected all but %v, found %v", allowed, from)
 	}
 }

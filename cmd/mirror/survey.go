@@ -23,8 +23,8 @@ type survey struct {
 	pairs []*pair // of the mirrors, by topic and number
 	// onlyInTarget are the names of chosen topics that the source does not show.
 	onlyInTarget []string
-	// unpaired are the names of all the target's topics that are not chosen, or that the source does not show.
-	unpaired []string
+	// inTarget are the names of all the target's topics, also of those that are not chosen.
+	inTarget []string
 	// sourceID names the source's cluster.
 	sourceID string
 	// fromCoordinators and toCoordinators count the partitions of __consumer_offsets that each cluster shows.
@@ -90,13 +90,10 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	s.fromCoordinators = len(from.Topics[metadata.OffsetsTopic].Partitions)
 	s.toCoordinators = len(to.Topics[metadata.OffsetsTopic].Partitions)
 
+	s.inTarget = to.Topics.Names()
 	for _, d := range to.Topics.Sorted() {
-		_, inSource := from.Topics[d.Topic]
-		if m.chosen(d) && !inSource {
+		if _, inSource := from.Topics[d.Topic]; m.chosen(d) && !inSource {
 			s.onlyInTarget = append(s.onlyInTarget, d.Topic)
-		}
-		if !m.chosen(d) || !inSource {
-			s.unpaired = append(s.unpaired, d.Topic)
 		}
 	}
 
