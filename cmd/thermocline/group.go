@@ -32,7 +32,7 @@ type groupClient struct {
 }
 
 func connectForGroups(ctx context.Context, c *cli.Cluster) (groupClient, error) {
-	cl, err := c.Client(ctx)
+	cl, err := c.Client(ctx, groups.OffsetsByName())
 	if err != nil {
 		return groupClient{}, err
 	}

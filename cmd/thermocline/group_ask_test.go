@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -138,5 +139,29 @@ func TestWatchLooksAgain(t *testing.T) {
 	cmd.SetArgs([]string{"group", "lag", "--watch", "100ms", "-b", b})
 	if err := cmd.ExecuteContext(ctx); err != nil || strings.Count(out.String(), "GROUP") < 3 {
 		t.Fatalf("expected several looks, found %v and\n%s", err, out.String())
+	}
+}
+
+func TestOffsetsNeedNoLookUpOfTopicIDs(t *testing.T) {
+	c, _, b := controlled(t)
+	mustCLI(t, numbers(1, 10), "produce", "seeded", "-q", "--partition", "0", "-b", b)
+	mustCLI(t, "", "group", "reset-offsets", "g", "--topic", "seeded:0", "--to-offset", "3", "-b", b)
+
+	// The client asks any broker for the names, also one that hangs.
+	c.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		topics := req.(*kmsg.MetadataRequest).Topics
+		if len(topics) == 0 || topics[0].Topic != nil {
+			return nil, nil, false
+		}
+
+		resp := req.ResponseKind().(*kmsg.MetadataResponse)
+		address := netip.MustParseAddrPort(b)
+		resp.Brokers = []kmsg.MetadataResponseBroker{{Host: address.Addr().String(), Port: int32(address.Port())}}
+		return resp, nil, true
+	})
+
+	if out := mustCLI(t, "", "group", "lag", "g", "-b", b); !strings.Contains(out, "lag 7") {
+		t.Errorf("expected a lag of 7, found\n%s", out)
 	}
 }

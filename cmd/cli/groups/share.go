@@ -7,7 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 func (c *coordinator) describeShare(ctx context.Context, name string) (*Group, error) {
@@ -43,6 +45,14 @@ type Offsets struct {
 	kadm.OffsetResponses
 	// shares have the lags, which leave out records beyond the start offset that are finished.
 	shares kadm.ShareOffsets
+}
+
+// OffsetsByName is the option for a client that calls FetchOffsets. From version 10 on, OffsetFetch has topics' ids,
+// and the client asks any broker for their names. If that one hangs, the offsets come back without a topic.
+func OffsetsByName() kgo.Opt {
+	versions := kversion.Stable()
+	versions.SetMaxKeyVersion(kmsg.OffsetFetch.Int16(), 9)
+	return kgo.MaxVersions(versions)
 }
 
 // FetchOffsets returns those of a group of any type.

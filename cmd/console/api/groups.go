@@ -342,6 +342,14 @@ func previewReset(c *call, in resetWish) (out Reset, _ error) {
 	if err != nil {
 		return out, err
 	}
+
+	// An offset that is unknown would pass for none, and the reset for one that skips nothing.
+	for _, o := range before.OffsetResponses[in.Topic] {
+		if o.Err != nil {
+			return out, o.Err
+		}
+	}
+
 	ahead, err := c.between(in.Topic, in.To, "end")
 	if err != nil {
 		return out, err

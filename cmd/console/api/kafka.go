@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/admin/gate"
+	"thermocline/cmd/cli/groups"
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/acl"
 	"thermocline/metadata"
@@ -35,7 +36,7 @@ func (c *call) kafka() *kgo.Client {
 	var err error
 	c.client, err = kgo.NewClient(
 		kgo.SeedBrokers("this-broker"), kgo.Dialer(c.dial), kgo.ClientID(clientID), kgo.DisableClientMetrics(),
-		kgo.RetryTimeout(retryFor), kgo.MetadataMinAge(100*time.Millisecond),
+		kgo.RetryTimeout(retryFor), kgo.MetadataMinAge(100*time.Millisecond), groups.OffsetsByName(),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(2*maxBody),
 	)
 	if err != nil {
