@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
 	"thermocline/metadata/settings"
@@ -94,7 +96,8 @@ func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 			return cli.NamesOf("topic", "flights")(cmd, args)
 		},
-		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
+			adm := kadm.NewClient(cl)
 			topics, err := adm.ListTopics(cmd.Context(), args...)
 			if err != nil {
 				return err
@@ -107,14 +110,17 @@ func topicDescribe(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 			starts, _ := adm.ListStartOffsets(cmd.Context(), args...)
 			ends, _ := adm.ListEndOffsets(cmd.Context(), args...)
-			configs, _ := adm.DescribeTopicConfigs(cmd.Context(), args...)
+			configs := ownConfigs(cmd.Context(), cl, args)
 			var found []describedTopic
 			failed := each("topic", args, func(name string) error {
 				t, ok := topics[name]
 				if !ok || t.Err != nil {
 					return cli.OrUnknown(t.Err)
 				}
-				d := describeTopic(t, starts, ends, configs)
+				if err := configs[name].err; err != nil {
+					cmd.PrintErrf("warning: the settings of %s are not shown: %v\n", cli.Shown(name), err)
+				}
+				d := describeTopic(t, starts, ends, configs[name])
 				if lacking {
 					d.Partitions = slices.DeleteFunc(d.Partitions, func(p describedPartition) bool { return !lacksReplica(t.Partitions[p.Partition]) })
 				}
@@ -155,7 +161,10 @@ type describedTopic struct {
 	KafkaID    string               `json:"kafka_id"` // the same id, as Kafka's tools write it
 	Configs    map[string]string    `json:"configs"`  // those that were set for it
 	Partitions []describedPartition `json:"partitions"`
-	total      int                  // of partitions, shown or not
+	// ConfigsUnknown is set if Configs is empty because they could not be read.
+	ConfigsUnknown bool `json:"configs_unknown,omitempty"`
+
+	total int // of partitions, shown or not
 }
 
 type describedPartition struct {
@@ -168,15 +177,42 @@ type describedPartition struct {
 	End       *int64  `json:"end"`
 }
 
-func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, configs kadm.ResourceConfigs) describedTopic {
-	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), KafkaID: kafkaID(t.ID), Configs: map[string]string{}, total: len(t.Partitions)}
-	for _, rc := range configs {
-		for _, kv := range rc.Configs {
-			if rc.Name == t.Topic && kv.Source.String() == "DYNAMIC_TOPIC_CONFIG" && kv.Value != nil && kv.Key != settings.EpochBase {
-				d.Configs[kv.Key] = *kv.Value
+// ownConfig has the settings that were set on a topic, or why they are unknown.
+type ownConfig struct {
+	values map[string]string
+	err    error
+}
+
+// ownConfigs has an entry for each topic. kadm would leave out all that follow one which the user may not read.
+func ownConfigs(ctx context.Context, cl *kgo.Client, topics []string) map[string]ownConfig {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, topic := range topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic})
+	}
+	resp, err := req.RequestWith(ctx, cl)
+
+	configs := map[string]ownConfig{}
+	for _, topic := range topics {
+		configs[topic] = ownConfig{map[string]string{}, cmp.Or(err, errors.New("the broker's response does not include them"))}
+	}
+	if err != nil {
+		return configs
+	}
+
+	for _, r := range resp.Resources {
+		own := ownConfig{map[string]string{}, refusedWith(r.ErrorCode, r.ErrorMessage)}
+		for _, entry := range r.Configs {
+			if entry.Source == kmsg.ConfigSourceDynamicTopicConfig && entry.Value != nil && entry.Name != settings.EpochBase {
+				own.values[entry.Name] = *entry.Value
 			}
 		}
+		configs[r.ResourceName] = own
 	}
+	return configs
+}
+
+func describeTopic(t kadm.TopicDetail, starts, ends kadm.ListedOffsets, own ownConfig) describedTopic {
+	d := describedTopic{Topic: t.Topic, ID: t.ID.String(), KafkaID: kafkaID(t.ID), Configs: own.values, ConfigsUnknown: own.err != nil, total: len(t.Partitions)}
 	for _, p := range t.Partitions.Sorted() {
 		d.Partitions = append(d.Partitions, describedPartition{p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, p.ISR,
 			listed(starts, t.Topic, p.Partition), listed(ends, t.Topic, p.Partition)})
@@ -239,7 +275,7 @@ func alterTopic(cmd *cobra.Command, cl *kgo.Client, topic string, c configChange
 	if err != nil {
 		return err
 	}
-	if err := alterConfigs(ctx, adm, topic, c.sets, slices.Concat(c.resets, more)); err != nil {
+	if err := alterConfigs(ctx, cl, topic, configChanges{c.sets, slices.Concat(c.resets, more)}); err != nil {
 		return err
 	}
 
@@ -282,25 +318,14 @@ func knownConfigs(ctx context.Context, adm *kadm.Client, topic string, names []s
 	return nil
 }
 
-func alterConfigs(ctx context.Context, adm *kadm.Client, topic string, set map[string]*string, deletes []string) error {
-	var changes []kadm.AlterConfig
-	for k, v := range set {
-		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: k, Value: v})
-	}
-	for _, k := range deletes {
-		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: k})
-	}
-	if len(changes) == 0 {
+func alterConfigs(ctx context.Context, cl *kgo.Client, topic string, c configChanges) error {
+	if len(c.names()) == 0 {
 		return nil
 	}
-	answers, err := adm.AlterTopicConfigs(ctx, changes, topic)
-	if err != nil {
-		return err
-	}
-	for _, a := range answers {
-		if a.Err != nil {
-			return fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(a.Err, a.ErrMessage))
-		}
+
+	resource := configResource{kmsg.ConfigResourceTypeTopic, topic}
+	if err := resource.alter(ctx, cl, c); err != nil {
+		return fmt.Errorf("topic %s: %w", cli.Shown(topic), err)
 	}
 	return nil
 }
@@ -315,10 +340,10 @@ func topicRoll(c *cli.Cluster) *cobra.Command {
 it from the brokers now, instead of after tiering.segment.bytes or
 tiering.segment.ms. Other topics in the same shards go along.`,
 		Args: cli.NameOf("topic", "flights"),
-		RunE: c.Run(func(cmd *cobra.Command, adm *kadm.Client, args []string) error {
+		RunE: withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
-			ends, err := askForRoll(ctx, adm, args[0])
+			ends, err := askForRoll(ctx, cl, args[0])
 			if err != nil {
 				return err
 			}
@@ -326,7 +351,7 @@ tiering.segment.ms. Other topics in the same shards go along.`,
 				fmt.Fprintf(cmd.OutOrStdout(), "requested a roll of %s\n", args[0])
 				return nil
 			}
-			if err := waitTiered(ctx, adm, args[0], ends); err != nil {
+			if err := waitTiered(ctx, kadm.NewClient(cl), args[0], ends); err != nil {
 				return err
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "rolled %s: all %d partitions are in the store\n", args[0], len(ends[args[0]]))
@@ -341,7 +366,8 @@ tiering.segment.ms. Other topics in the same shards go along.`,
 // askForRoll returns where the topic's partitions ended before it asked. It asks
 // again until ctx ends while leaders and the controller are changing: a broker
 // that has just died is still named for a moment.
-func askForRoll(ctx context.Context, adm *kadm.Client, topic string) (kadm.ListedOffsets, error) {
+func askForRoll(ctx context.Context, cl *kgo.Client, topic string) (kadm.ListedOffsets, error) {
+	adm := kadm.NewClient(cl)
 	ends, err := listOffsetsUntil(ctx, func(ctx context.Context) (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, topic) })
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
@@ -349,7 +375,7 @@ func askForRoll(ctx context.Context, adm *kadm.Client, topic string) (kadm.Liste
 	until, _ := ctx.Deadline()
 	now := strconv.FormatInt(time.Now().UnixMilli(), 10)
 	err = patiently(ctx, until, func() error {
-		return alterConfigs(ctx, adm, topic, map[string]*string{rollConfig: &now}, nil)
+		return alterConfigs(ctx, cl, topic, configChanges{sets: map[string]*string{rollConfig: &now}})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("requesting a roll (a Thermocline cluster is needed): %w", err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -104,13 +105,7 @@ func noTopicMatches(pattern string, isRegex bool) string {
 
 // listTopics adds the sizes that can be had in time.
 func listTopics(ctx context.Context, cl *kgo.Client, topics kadm.TopicDetails) []listedTopic {
-	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
-	defer cancel()
-
-	var dirs kadm.DescribedAllLogDirs
-	if len(topics) > 0 && cli.MayOnCluster(ctx, cl, kmsg.ACLOperationDescribe) {
-		dirs, _ = kadm.NewClient(cl).DescribeAllLogDirs(ctx, nil) // The list is of use without sizes too.
-	}
+	dirs := leadersLogDirs(ctx, cl, topics)
 
 	list := []listedTopic{}
 	for _, t := range topics.Sorted() {
@@ -124,6 +119,37 @@ func listTopics(ctx context.Context, cl *kgo.Client, topics kadm.TopicDetails) [
 		})
 	}
 	return list
+}
+
+// leadersLogDirs asks each leader by itself, so that one that hangs costs only the sizes of its own topics.
+func leadersLogDirs(ctx context.Context, cl *kgo.Client, topics kadm.TopicDetails) kadm.DescribedAllLogDirs {
+	ctx, cancel := context.WithTimeout(ctx, sizesTimeout)
+	defer cancel()
+
+	leaders := map[int32]bool{}
+	topics.EachPartition(func(p kadm.PartitionDetail) {
+		if p.Leader >= 0 {
+			leaders[p.Leader] = true
+		}
+	})
+
+	all := kadm.DescribedAllLogDirs{}
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for id := range leaders {
+		requests.Go(func() {
+			if !cli.MayOnCluster(ctx, cl.Broker(int(id)), kmsg.ACLOperationDescribe) {
+				return
+			}
+			dirs, _ := kadm.NewClient(cl).DescribeBrokerLogDirs(ctx, id, nil) // The list is of use without sizes too.
+
+			mu.Lock()
+			defer mu.Unlock()
+			all[id] = dirs
+		})
+	}
+	requests.Wait()
+	return all
 }
 
 func printTopics(out io.Writer, list []listedTopic) error {

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestListingWaitsForALeaderThatDied(t *testing.T) {
@@ -67,4 +70,50 @@ func TestUnderReplicatedTopics(t *testing.T) {
 	if _, err := execute(t, "", "topic", "describe", "mistyped", "--under-replicated", "-b", b); err == nil {
 		t.Error("a topic that does not exist was found well")
 	}
+}
+
+func TestDescribeSaysThatSettingsAreUnknown(t *testing.T) {
+	c, _, b := controlled(t)
+	const line = "topic describe seeded -o json -b "
+	if said, err := warningsOf(t, line+b); err != nil || strings.Contains(said, "settings") {
+		t.Fatalf("expected no warning, found %q and %v", said, err)
+	}
+
+	c.ControlKey(kmsg.DescribeConfigs.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+		resp.Resources = []kmsg.DescribeConfigsResponseResource{
+			{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "seeded", ErrorCode: kerr.TopicAuthorizationFailed.Code},
+		}
+		return resp, nil, true
+	})
+
+	said, err := warningsOf(t, line+b)
+	if err != nil || !strings.Contains(said, "the settings of seeded are not shown") || !strings.Contains(said, "TOPIC_AUTHORIZATION_FAILED") {
+		t.Errorf("expected a warning with the reason, found %q and %v", said, err)
+	}
+	if out := mustCLI(t, "", strings.Fields(line+b)...); !strings.Contains(out, `"configs_unknown": true`) {
+		t.Errorf("expected that the settings are unknown, found\n%s", out)
+	}
+}
+
+func TestSizesAreAskedOfTheLeadersAlone(t *testing.T) {
+	c, err := kfake.NewCluster(kfake.NumBrokers(2), kfake.SeedTopics(1, "seeded"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	leader := c.LeaderFor("seeded", 0)
+	for _, key := range []kmsg.Key{kmsg.DescribeCluster, kmsg.DescribeLogDirs} {
+		c.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if node := c.CurrentNode(); node != leader {
+				t.Errorf("%s went to broker %d, which leads nothing and might hang", key.Name(), node)
+			}
+			return nil, nil, false
+		})
+	}
+
+	mustCLI(t, "", "topic", "list", "-b", c.ListenAddrs()[0])
 }
