@@ -87,6 +87,7 @@ func TestTheConsoleCountsNoSkippedOffsets(t *testing.T) {
 	awaitPage(w, "/groups/workers", func(g api.GroupDetail) bool { return g.Records == 2 })
 
 	w.commit("behind", "orders", 1, 0)
+	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool { return len(g.Offsets) == 2 && g.Offsets[0].Unskipped == 3 })
 	awaitPage(w, "/groups/behind/reset?topic=orders&to=end", func(r api.Reset) bool { return r.Skipped == 2 && r.Lag == 0 })
 
 	ends, err := w.admin.ListEndOffsets(t.Context(), "orders")
@@ -109,9 +110,30 @@ func TestTheConsoleShowsNoLagWhileSkipsAreUnknown(t *testing.T) {
 
 	w.commit("behind", "orders", 1, ends["orders"][1].Offset)
 	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool {
-		return len(g.Offsets) == 2 && g.Offsets[0].Lag == nil && g.Offsets[1].Lag != nil && len(g.Lags) == 0
+		return len(g.Offsets) == 2 && g.Offsets[0].Lag == nil && g.Offsets[1].Lag != nil && len(g.Lags) == 0 && g.Incomplete
 	})
 
 	objects.SetHook(nil)
-	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool { return g.Records == 2 })
+	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool { return g.Records == 2 && !g.Incomplete })
+}
+
+func TestTheConsoleShowsTheAgeOfTheOldestPartition(t *testing.T) {
+	t.Parallel()
+	brokers, _ := together(t, metadatamemory.New(), memory.New(memory.Options{}))
+	w := watch(t, brokers)
+	w.create("orders", 2)
+	w.produce("orders", 0, 0, 0, 0)
+	w.produce("orders", 1, 3*time.Hour)
+	w.commit("readers", "orders", 0, 0)
+	w.placeShareGroup("workers", "orders", 0, 0)
+
+	isOld := func(lags []*api.Lag) bool {
+		return len(lags) == 1 && lags[0].Seconds != nil && *lags[0].Seconds >= (3*time.Hour).Seconds()
+	}
+	for _, group := range []string{"readers", "workers"} {
+		// The old partition is on the page of offsets, and then it is not.
+		awaitPage(w, "/groups/"+group, func(g api.GroupDetail) bool { return isOld(g.Lags) })
+		awaitPage(w, "/groups/"+group+"?limit=1", func(g api.GroupDetail) bool { return len(g.Offsets) == 1 && isOld(g.Lags) })
+		awaitPage(w, "/groups?find="+group, func(l api.Groups) bool { return l.Total == 1 && isOld(l.Groups[0].Lags) })
+	}
 }

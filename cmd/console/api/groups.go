@@ -82,6 +82,8 @@ type GroupDetail struct {
 	// Offsets are a page of TotalOffsets.
 	Offsets      survey.List[Offset] `json:"offsets"`
 	TotalOffsets int                 `json:"total_offsets"`
+	// Incomplete is set if Records and Lags leave out a topic, since a part of its lag is unknown.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// History has a series for each of Lags: a point every 10 seconds, and beyond half an
 	// hour the highest of every 5 minutes.
 	History survey.List[survey.List[lag.Point]] `json:"history"`
@@ -128,6 +130,8 @@ type Offset struct {
 	// Bounds and Lag are absent while no leader answers, or it cannot read which offsets a failover has skipped.
 	Bounds *survey.Bounds `json:"bounds,omitempty"`
 	Lag    *Lag           `json:"lag,omitempty"`
+	// Unskipped counts the offsets within Bounds, less those that a failover has skipped. It is absent if Lag has no records.
+	Unskipped int64 `json:"unskipped,omitempty"`
 	// Member is the one that the partition is assigned to, if any.
 	Member *Member `json:"member,omitempty"`
 	// Sharers stands for Member in a share group, and counts those that the partition is assigned to.
@@ -150,7 +154,7 @@ func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
 		return out, err
 	}
 	members := out.Members
-	offsets, err := c.committed(out.Group)
+	offsets, unknown, err := c.committed(out.Group)
 	if err != nil {
 		return out, err
 	}
@@ -159,7 +163,8 @@ func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
 	}
 	out.Members, out.TotalMembers = page(members, paging{Limit: maxPageSize}), len(members)
 	out.Offsets, out.TotalOffsets = page(offsets, in.paging), len(offsets)
-	out.behind(sumByTopic(offsets), topicsCharted)
+	out.behind(sumByTopic(offsets, unknown), topicsCharted)
+	out.Incomplete = len(unknown) > 0
 	shown := slices.Clone(out.Lags)
 	for i, o := range out.Offsets {
 		if o.Lag != nil {
@@ -176,6 +181,7 @@ func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
 		}
 	}
 	c.age(shown)
+	c.ageByOldest(out.Lags, offsets)
 	var keys []lag.Key
 	for _, l := range out.Lags {
 		keys = append(keys, lag.Key{Group: l.Group, Topic: l.Topic})
@@ -184,6 +190,31 @@ func getGroup(c *call, in groupPage) (out GroupDetail, err error) {
 		out.History = append(out.History, series)
 	}
 	return out, nil
+}
+
+// ageByOldest gives the lags of topics the age of their oldest partition, which need not have the most records waiting.
+func (c *call) ageByOldest(sums []*Lag, offsets []Offset) {
+	sumOf := map[string]*Lag{}
+	for _, sum := range sums {
+		sumOf[sum.Topic] = sum
+	}
+
+	var unread []survey.Place
+	for _, o := range offsets {
+		switch sum := sumOf[o.Topic]; {
+		case sum == nil || o.Lag.Records == 0:
+		case o.Lag.Seconds != nil:
+			sum.atLeast(*o.Lag.Seconds)
+		default:
+			unread = append(unread, survey.Place{Topic: o.Topic, Partition: o.Partition, Offset: o.Committed, End: o.Bounds.HW})
+		}
+	}
+
+	for i, backlog := range c.station.Backlogs(c.ctx, unread) {
+		if backlog.Seconds > 0 {
+			sumOf[unread[i].Topic].atLeast(backlog.Seconds)
+		}
+	}
 }
 
 var errNoGroup = gate.Refuse(http.StatusNotFound, "there is no such group")
@@ -243,11 +274,15 @@ func (c *call) describe(name string) (_ Group, members []Member, _ error) {
 	return Group{Name: name, State: classic.State, Type: "classic"}, members, err
 }
 
-func (c *call) committed(g Group) (offsets []Offset, _ error) {
+// committed also returns the topics of whose lag a part is unknown.
+func (c *call) committed(g Group) (offsets []Offset, unknown map[string]bool, _ error) {
 	fetched, err := groups.FetchOffsets(c.ctx, c.admin(), g.Name, g.Type)
 	var places []survey.Place
+	unknown = map[string]bool{}
 	for _, o := range fetched.Sorted() {
-		if o.Err == nil && o.At >= 0 {
+		if o.Err != nil {
+			unknown[o.Topic] = true
+		} else if o.At >= 0 {
 			offsets = append(offsets, Offset{Topic: o.Topic, Partition: o.Partition, Committed: o.At})
 			places = append(places, survey.Place{Topic: o.Topic, Partition: o.Partition, Offset: o.At})
 		}
@@ -267,15 +302,24 @@ func (c *call) committed(g Group) (offsets []Offset, _ error) {
 		if known {
 			o.Bounds, o.Lag = &r.Bounds, &Lag{Group: g.Name, Topic: o.Topic, Records: records, next: places[i]}
 		}
+		if known && records > 0 {
+			o.Unskipped = r.Unskipped(r.LogStart, r.HW)
+		}
 	}
-	return offsets, err
+
+	for _, o := range offsets {
+		if o.Lag == nil {
+			unknown[o.Topic] = true
+		}
+	}
+	return offsets, unknown, err
 }
 
 // sumByTopic returns the largest first. It leaves out a topic of which a part is unknown: the rest would look like progress.
-func sumByTopic(offsets []Offset) []*Lag {
+func sumByTopic(offsets []Offset, unknown map[string]bool) []*Lag {
 	sums, most := map[string]*Lag{}, map[string]int64{}
 	for _, o := range offsets {
-		if o.Lag == nil {
+		if unknown[o.Topic] {
 			continue
 		}
 		sum := cmp.Or(sums[o.Topic], &Lag{Group: o.Lag.Group, Topic: o.Topic})
@@ -283,12 +327,6 @@ func sumByTopic(offsets []Offset) []*Lag {
 			most[o.Topic], sum.next = o.Lag.Records, o.Lag.next
 		}
 		sums[o.Topic] = sum
-	}
-
-	for _, o := range offsets {
-		if o.Lag == nil {
-			delete(sums, o.Topic)
-		}
 	}
 	return slices.SortedFunc(maps.Values(sums), func(a, b *Lag) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Topic, b.Topic)) })
 }

@@ -36,12 +36,19 @@ type Lag struct {
 	Group   string `json:"group"`
 	Topic   string `json:"topic"`
 	Records int64  `json:"records"`
-	// Seconds is the age, by its timestamp, of the next record to be read where the most
-	// are waiting. Absent if it was not found in time.
+	// Seconds is the age, by its timestamp, of the next record to be read, in the partition where
+	// that is oldest. It may be too low, as the metric may. Absent if it was not found in time.
 	Seconds *float64 `json:"seconds,omitempty"`
 
 	next     survey.Place
 	measured int64 // when the group was there, in milliseconds since 1970; 0: now
+}
+
+// atLeast takes the age of a partition's next record into account.
+func (l *Lag) atLeast(seconds float64) {
+	if l.Seconds == nil || *l.Seconds < seconds {
+		l.Seconds = &seconds
+	}
 }
 
 // lags are those that the caller may know of, the largest first, by their group or topic.
@@ -50,6 +57,9 @@ func (c *call) lags(by func(*Lag) string) map[string][]*Lag {
 	for _, l := range c.station.Lags() {
 		if c.May(acl.Describe, acl.Group(l.Group)) && c.May(acl.Describe, acl.Topic(l.Worst.Topic)) {
 			one := &Lag{Group: l.Group, Topic: l.Worst.Topic, Records: l.Records, next: l.Worst, measured: l.Measured}
+			if l.Seconds > 0 {
+				one.atLeast(l.Seconds)
+			}
 			all[by(one)] = append(all[by(one)], one)
 		}
 	}
@@ -59,7 +69,7 @@ func (c *call) lags(by func(*Lag) string) map[string][]*Lag {
 func byTopic(l *Lag) string { return l.Topic }
 func byGroup(l *Lag) string { return l.Group }
 
-// age finds the lags' seconds.
+// age reads each lag's next record where the most are waiting. The other partitions only have estimates.
 func (c *call) age(lags []*Lag) {
 	var behind []*Lag
 	var places []survey.Place
@@ -72,7 +82,7 @@ func (c *call) age(lags []*Lag) {
 	}
 	for i, at := range c.station.Times(c.ctx, places) {
 		if at != nil {
-			behind[i].Seconds = new(max(0, float64(cmp.Or(behind[i].measured, time.Now().UnixMilli())-*at)/1000))
+			behind[i].atLeast(max(0, float64(cmp.Or(behind[i].measured, time.Now().UnixMilli())-*at)/1000))
 		}
 	}
 }

@@ -65,6 +65,11 @@ func (b *Backlog) add(other Backlog) {
 
 var askBacklogs = ofLeaders("backlogs", (*Station).backlog)
 
+// Backlogs returns that of each place up to its End, by its index; none without a leader.
+func (s *Station) Backlogs(ctx context.Context, places []Place) map[int]Backlog {
+	return askBacklogs(ctx, s, places)
+}
+
 // backlog describes the records of a place, up to its End.
 func (s *Station) backlog(ctx context.Context, h *held, p Place) (b Backlog) {
 	p.Offset = max(p.Offset, h.LogStart)

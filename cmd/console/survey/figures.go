@@ -122,7 +122,7 @@ func (s *Station) collect(o ExportOptions) *Figures {
 func (s *Station) collectLags(f *Figures, limit int) {
 	var all []detailedLag
 	var asking sync.WaitGroup
-	asking.Go(func() { all, f.LagsOmitted.Unknown = s.shareLags(true) })
+	asking.Go(func() { all, f.LagsOmitted.Unknown = s.shareLags(shareRequest{Detailed: true}) })
 	measurements, _ := askMeasurement.askAll(s.ctx, s, struct{}{})
 	asking.Wait()
 

@@ -34,6 +34,9 @@ type Lag struct {
 	Worst Place `json:"worst"`
 	// Measured is when, in milliseconds since 1970.
 	Measured int64 `json:"measured_ms"`
+	// Seconds is the age of the next record in the partition where that is oldest, as far as Lags knows it.
+	// It may be too low, and is 0 in the first seconds after nobody has asked.
+	Seconds float64 `json:"seconds,omitempty"`
 
 	most    int64 // there
 	partial bool  // a partition has no leader
@@ -48,7 +51,7 @@ type lagKeeper struct {
 	history lag.History
 	// began is when the newest measurement did, and due when the next one should.
 	began, due time.Time
-	// detailsWanted is when an exporter has last asked.
+	// detailsWanted is when an exporter or the console has last asked.
 	detailsWanted time.Time
 }
 
@@ -159,6 +162,7 @@ func (s *Station) ledSlotLags() (bySlot map[uint32]slotLags, age time.Duration) 
 }
 
 var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, _ struct{}) map[uint32][]Lag {
+	s.lags.wantDetails()
 	bySlot, _ := s.ledSlotLags()
 
 	answer := map[uint32][]Lag{}
@@ -170,6 +174,7 @@ var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, _ s
 
 func withoutDetails(detailed []detailedLag) (lags []Lag) {
 	for _, l := range detailed {
+		l.Seconds = l.Backlog.Seconds
 		lags = append(lags, l.Lag)
 	}
 	return lags
@@ -181,7 +186,7 @@ func (s *Station) Lags() []Lag {
 	return s.behind.get(recentFor, func() (all []Lag) {
 		var asking sync.WaitGroup
 		asking.Go(func() {
-			shares, _ := s.shareLags(false)
+			shares, _ := s.shareLags(shareRequest{Backlogs: true})
 			all = withoutDetails(shares)
 		})
 		told, _ := askLags.askAll(s.ctx, s, struct{}{})

@@ -27,7 +27,7 @@ type slotLags struct {
 	Members map[string]int `json:"members,omitempty"`
 }
 
-// detailedLag has a backlog only while metrics are scraped. It is unknown otherwise.
+// detailedLag has a backlog only while metrics are scraped or the console shows lags. It is unknown otherwise.
 type detailedLag struct {
 	Lag
 	Backlog Backlog `json:"backlog"`

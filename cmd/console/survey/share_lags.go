@@ -24,7 +24,7 @@ type shareLag struct {
 	Most  int64 `json:"most"`
 	// Partial is set if the store has not told which offsets were skipped.
 	Partial bool `json:"partial,omitempty"`
-	// Backlog is absent unless details were asked for, and from a broker before 0.4.0.
+	// Backlog is absent unless it was asked for, and from a broker before 0.4.0.
 	Backlog *Backlog `json:"backlog,omitempty"`
 }
 
@@ -58,6 +58,8 @@ func (sums shareSums) add(l shareLag) {
 type shareRequest struct {
 	// Detailed asks for backlogs too, and for labels in the place of names.
 	Detailed bool `json:"detailed,omitempty"`
+	// Backlogs asks for those alone.
+	Backlogs bool `json:"backlogs,omitempty"`
 }
 
 // eachShare calls fn with the state of each share group in each partition of a shard.
@@ -101,11 +103,14 @@ func (s *Station) shareLagOf(ctx context.Context, h *held, share *partition.Shar
 
 	_, known := readable.Skipped(share.Start)
 	l := shareLag{Group: share.Group, Records: behind, Worst: start, Most: behind, Partial: !known}
-	if !request.Detailed {
+	if request.Detailed {
+		l.Group = Label(share.Group)
+	}
+	if !request.Detailed && !request.Backlogs {
 		return l
 	}
 
-	l.Group, l.Backlog = Label(share.Group), &Backlog{}
+	l.Backlog = &Backlog{}
 	if behind > 0 {
 		start.End = h.HW
 		*l.Backlog = s.backlog(ctx, h, start)
@@ -125,8 +130,8 @@ var askShareLags = newQuestion("share lags", quick, func(s *Station, ctx context
 })
 
 // shareLags leaves out a topic of which a partition has no leader: the rest would look like progress. It counts those.
-func (s *Station) shareLags(detailed bool) (lags []detailedLag, unknown int) {
-	told, _ := askShareLags.askAll(s.ctx, s, shareRequest{Detailed: detailed})
+func (s *Station) shareLags(request shareRequest) (lags []detailedLag, unknown int) {
+	told, _ := askShareLags.askAll(s.ctx, s, request)
 	byShard := union(told)
 
 	sums := shareSums{}
@@ -188,7 +193,7 @@ func (s *Station) ShareLagsByPartition(ctx context.Context, group string) map[Pl
 func (s *Station) shareLagsToKeep() []detailedLag {
 	for _, r := range s.o.Replicas.All() {
 		if len(partition.SharesIn(r.State())) > 0 {
-			lags, _ := s.shareLags(false)
+			lags, _ := s.shareLags(shareRequest{})
 			return lags
 		}
 	}

@@ -22,7 +22,7 @@ const (
 type Size struct {
 	// Told counts the partitions that are in these figures: those whose leaders answer.
 	Told int `json:"told_partitions"`
-	// Records counts offsets: compaction and transactions leave fewer records.
+	// Records counts offsets: compaction, transactions and a failover that skips offsets leave fewer records.
 	Records int64 `json:"records"`
 	// Hot bytes are in the brokers' logs and not uploaded yet, Cold ones in the store.
 	Hot  int64 `json:"hot_bytes"`

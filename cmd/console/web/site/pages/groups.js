@@ -42,7 +42,11 @@ function History({ group, minutes }) {
   return html`<${Chart} label="Lag in records over time" lines=${lines} format=${compact} least=${10} />`;
 }
 
-const progress = ({ bounds, lag }) => bounds && html`<${Bar} parts=${[['cold', bounds.high_watermark - bounds.log_start - lag.records]]} of=${bounds.high_watermark - bounds.log_start} />`;
+function progress({ bounds, lag, unskipped }) {
+  if (!bounds) return null;
+  const all = unskipped ?? bounds.high_watermark - bounds.log_start;
+  return html`<${Bar} parts=${[['cold', all - lag.records]]} of=${all} />`;
+}
 
 const host = (m) => m.host.replace(/^\//, '');
 const consumer = ({ member: m }) => (m ? html`<span class="name" title=${m.id}>${m.client_id}</span> <small>${host(m)} · ${m.id.slice(-8)}</small>` : html`<small>unassigned</small>`);
@@ -85,6 +89,7 @@ function Summary({ group: g }) {
 
   return html`<${Card}>
     <${Figures} of=${figures} />
+    ${g.incomplete && html`<${Finding} of=${{ level: 'warning', what: 'The lag in some partitions is unknown. Their topics are missing from these figures.' }} />`}
     ${g.share?.partial && html`<${Finding} of=${{ level: 'warning', what: 'A broker did not report its records in flight and given up.' }} />`}
   <//>`;
 }

@@ -84,7 +84,7 @@ export function Topic({ name, params }) {
     <${Loaded} from=${topic}>${(t) => html`
       <${Card}><${Figures} of=${[
         ['Partitions', count(t.partitions), t.told_partitions < t.partitions && `figures of ${t.told_partitions} only`],
-        ['Records', count(t.records)],
+        ['Records', count(t.records), 'at most'],
         ['Per second', compact(t.records_per_second)],
         ['Cold', bytes(t.cold_bytes)],
         ['Hot', bytes(t.hot_bytes)],
@@ -143,7 +143,7 @@ function Delete({ topic, close }) {
   const [{ name }, bind] = useForm({});
   return html`<${Dialog} title="Delete ${topic.name}" verb="Delete" danger ready=${name === topic.name} done="${topic.name} is deleted." close=${close}
       command=${useCommands().kafka('topic', 'delete', topic.name, withTable)} run=${() => api('DELETE', path`topics/${topic.name}`).then(() => go('topics'))}>
-    <p>This deletes all its records${topic.told_partitions === topic.partitions && ` (${count(topic.records)})`}, and every group’s offsets in it.</p>
+    <p>This deletes all its records${topic.told_partitions === topic.partitions && ` (at most ${count(topic.records)})`}, and every group’s offsets in it.</p>
     ${tableLoss}
     <${Field} label="Type its name to confirm" ...${bind('name')} />
   <//>`;
