@@ -107,7 +107,7 @@ func (s *configHandler) alterResource(ctx context.Context, r *wire.Request, a *a
 	})
 
 	if err == nil && isTopic && a.validateOnly && ownClient(r.ClientID) {
-		s.addTableLoss(ctx, answer, removal)
+		return s.addTableLoss(ctx, res, answer, removal)
 	}
 	return err
 }

@@ -98,7 +98,15 @@ func (s *configHandler) checkTableRemoval(ctx context.Context, topic string, now
 
 // addTableLoss tells a client that only validates a change how many rows that would delete. Our commands
 // need no other port for it than the one that they are logged in to.
-func (s *configHandler) addTableLoss(ctx context.Context, answer *alterAnswer, removal settings.TableRemoval) {
+func (s *configHandler) addTableLoss(ctx context.Context, res *alterResource, answer *alterAnswer, removal settings.TableRemoval) error {
+	deletion, err := announcedDeletion(res)
+	if err != nil {
+		return err
+	}
+	if deletion != nil {
+		removal = deletion.Removal()
+	}
+
 	loss, err := s.countTableLoss(ctx, answer.ResourceName, removal)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("reading the table has taken more than %v", countWithin)
@@ -109,6 +117,20 @@ func (s *configHandler) addTableLoss(ctx context.Context, answer *alterAnswer, r
 
 	text, _ := json.Marshal(loss) // It has only numbers and a text.
 	answer.UnknownTags.Set(settings.TableLossTag, text)
+	return nil
+}
+
+// announcedDeletion returns nil unless a request asks what a deletion would take.
+func announcedDeletion(res *alterResource) (deletion *settings.TableDeletion, err error) {
+	res.UnknownTags.Each(func(tag uint32, text []byte) {
+		if tag == settings.TableDeletionTag {
+			err = json.Unmarshal(text, &deletion)
+		}
+	})
+	if err != nil {
+		return nil, refuse(kerr.InvalidRequest, fmt.Sprintf("expected a deletion as JSON in the tagged field %d: %.200v", settings.TableDeletionTag, err))
+	}
+	return deletion, nil
 }
 
 func (s *configHandler) countTableLoss(ctx context.Context, topic string, removal settings.TableRemoval) (settings.TableLoss, error) {

@@ -13,10 +13,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/console"
 	"thermocline/cmd/console/survey"
+	"thermocline/cmd/internal/tableloss"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/marker"
@@ -76,6 +78,15 @@ func checkNoTableIsLost(ctx context.Context, adm *kadm.Client, topics []string, 
 			"`thermocline table describe %[1]s` says how many, and `thermocline table export %[1]s` copies them. To go on, add --with-table", cli.Shown(topic))
 	}
 	return nil
+}
+
+// warnOfDeletion says how many rows a deletion takes from a table that outlives its topic. It tells whether any may go.
+func warnOfDeletion(cmd *cobra.Command, cl *kgo.Client, topic string, deletion settings.TableDeletion) bool {
+	warning := tableloss.Warning(tableloss.CountDeletion(cmd.Context(), cl, topic, deletion))
+	if warning != "" {
+		cmd.PrintErrf("warning: topic %s: %s\n", cli.Shown(topic), warning)
+	}
+	return warning != ""
 }
 
 func tableExport() *cobra.Command {

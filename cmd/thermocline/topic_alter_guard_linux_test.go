@@ -117,6 +117,50 @@ func TestAlterAsksBeforeATableLosesRowsOrKeysMove(t *testing.T) {
 	}
 }
 
+func TestDeletionsCountATablesRowsAndAsk(t *testing.T) {
+	s := startSchemaStack(t)
+	t.Setenv("THERMOCLINE_BOOTSTRAP_SERVER", s.kafka)
+
+	mustCLI(t, "", strings.Fields("topic create kept -p 1 -c thermocline.table=text -c thermocline.table.mode=upsert")...)
+	mustCLI(t, "k\na\na\nb\nc\n", strings.Fields("produce kept --input csv --key-field k")...)
+	mustCLI(t, "", "topic", "roll", "kept", "--wait")
+	waitFor(t, "the table's rows", func() bool {
+		shown, _ := onTerminal(t, "", "topic empty kept --dry-run")
+		return strings.Contains(shown, "deletes 3 of the 3 rows")
+	})
+
+	// The record at offset 0 has no row, since the next one has replaced that.
+	for _, c := range []struct {
+		command, answer, shown string
+		asks, deletes          bool
+	}{
+		{"topic empty kept --with-table", "", "deletes 3 of the 3 rows", true, false},
+		{"topic delete kept --with-table", "n", "deletes 3 of the 3 rows", true, false},
+		{"topic delete kep? --with-table", "n", "deletes 3 of the 3 rows", true, false},
+		{"topic trim kept --before offset:3 --with-table", "n", "deletes 2 of the 3 rows", true, false},
+		{"topic trim kept --before offset:1 --with-table", "", "deleted 1 offset", false, true},
+		{"topic trim kept --before offset:2 --with-table", "y", "deletes 1 of the 3 rows", true, true},
+		{"topic trim kept --before offset:3 --with-table --yes", "", "rows of the topic's table", false, true},
+	} {
+		before := mustCLI(t, "", "consume", "kept", "-e")
+		shown, err := onTerminal(t, c.answer, c.command)
+		deleted := mustCLI(t, "", "consume", "kept", "-e") != before
+
+		if !strings.Contains(shown, c.shown) || strings.Contains(shown, "Go on?") != c.asks || deleted != c.deletes || (err == nil) != c.deletes {
+			t.Errorf("%+v: found %q, a deletion: %v, and the error %v", c, shown, deleted, err)
+		}
+	}
+
+	var said strings.Builder
+	script := root()
+	script.SetOut(&said)
+	script.SetErr(&said)
+	script.SetArgs(strings.Fields("topic empty kept --with-table"))
+	if err := script.ExecuteContext(t.Context()); err != nil || !strings.HasSuffix(said.String(), "no terminal\nemptied kept\n") {
+		t.Errorf("expected a script to be told and to go on, found %q and %v", said.String(), err)
+	}
+}
+
 // A broker that says nothing of the table stands for one of 0.3.0.
 func TestAlterAsksIfTheRowsCannotBeCounted(t *testing.T) {
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "kept"))
@@ -148,6 +192,11 @@ func TestAlterAsksIfTheRowsCannotBeCounted(t *testing.T) {
 	shown, err := onTerminal(t, "n", "topic alter kept -c thermocline.table.retention.ms=1000")
 	if err == nil || len(changes) > 0 || !strings.Contains(shown, "could not be counted") || !strings.Contains(shown, "Go on?") {
 		t.Errorf("expected a question and no change, found %q and %v", shown, err)
+	}
+
+	shown, err = onTerminal(t, "n", "topic delete kept --with-table")
+	if err == nil || !strings.Contains(shown, "could not be counted") || !strings.Contains(shown, "Go on?") {
+		t.Errorf("expected a question and no deletion, found %q and %v", shown, err)
 	}
 
 	mustCLI(t, "", "topic", "alter", "kept", "-c", "thermocline.table.erase=true")

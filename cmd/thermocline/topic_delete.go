@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
+	"thermocline/metadata/settings"
 )
 
 // mayBeDeleted is what a request without a response leaves: brokers delete its topics one by one.
@@ -44,7 +45,7 @@ A pattern that matches no topic is an error, and then nothing is deleted.`,
 	cmd.Flags().BoolVar(&d.withTable, "with-table", false, "also delete a table that keeps rows beyond its topic's retention")
 	cmd.Flags().BoolVar(&d.isRegex, "regex", false, "the arguments are regular expressions for whole names")
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "only list the topics that would be deleted")
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask before deleting by a pattern")
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask before deleting by a pattern, or a table's rows")
 	return cmd
 }
 
@@ -65,10 +66,16 @@ func (d *deleting) run(cmd *cobra.Command, cl *kgo.Client, names []string) error
 		return err
 	}
 
-	if showFirst {
-		if err := d.showAndAsk(cmd, listTopics(ctx, cl, topics)); err != nil || d.dryRun {
-			return err
-		}
+	losesRows, err := d.warnOfTables(cmd, cl, names)
+	switch {
+	case err != nil:
+	case showFirst:
+		err = d.showAndAsk(cmd, listTopics(ctx, cl, topics))
+	case losesRows:
+		err = confirm(cmd, d.yes)
+	}
+	if err != nil || d.dryRun {
+		return err
 	}
 
 	// A question may have been open for hours.
@@ -99,6 +106,25 @@ func (d *deleting) checkTables(ctx context.Context, adm *kadm.Client, names []st
 		return nil
 	}
 	return checkNoTableIsLost(ctx, adm, names, warnings)
+}
+
+// warnOfTables says how many rows --with-table deletes, and tells whether any may go.
+func (d *deleting) warnOfTables(cmd *cobra.Command, cl *kgo.Client, names []string) (losesRows bool, _ error) {
+	if !d.withTable {
+		return false, nil
+	}
+
+	for _, topic := range names {
+		config, err := configBeforeDeletion(cmd.Context(), kadm.NewClient(cl), topic, cmd.ErrOrStderr())
+		if err != nil {
+			return false, fmt.Errorf("nothing was deleted: topic %s: %w", cli.Shown(topic), err)
+		}
+
+		if settings.TableOf(config).Outlives() && warnOfDeletion(cmd, cl, topic, settings.TableDeletion{Topic: true}) {
+			losesRows = true
+		}
+	}
+	return losesRows, nil
 }
 
 // checkUnchanged fails if a name now stands for another topic than the one that was listed, or if that has got a table to lose.

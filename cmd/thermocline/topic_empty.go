@@ -5,7 +5,6 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
@@ -19,7 +18,7 @@ type emptiedReport struct {
 }
 
 func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
-	var dryRun, withTable bool
+	var dryRun, withTable, yes bool
 
 	cmd := &cobra.Command{
 		Use:   "empty TOPIC…",
@@ -28,6 +27,7 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
 	cmd.Flags().BoolVar(&withTable, "with-table", false, withTableHelp)
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, yesToTableHelp)
 
 	cmd.RunE = withClient(c, func(cmd *cobra.Command, cl *kgo.Client, args []string) error {
 		return each("topic", args, func(topic string) error {
@@ -36,8 +36,8 @@ func topicEmpty(c *cli.Cluster, o *cli.Output) *cobra.Command {
 				return err
 			}
 
-			report.DryRun, report.withTable = dryRun, withTable
-			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
+			report.DryRun, report.withTable, report.yes = dryRun, withTable, yes
+			if err := report.carryOut(cmd, cl); err != nil {
 				return err
 			}
 

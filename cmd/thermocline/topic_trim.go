@@ -39,6 +39,8 @@ never will. The topic's cleanup.policy must include delete.`
 
 const withTableHelp = "also delete the older rows of a table that keeps them beyond its topic's retention"
 
+const yesToTableHelp = "do not ask before --with-table deletes rows"
+
 // bareMinutes matches a length of time such as 6m, which people also write for months.
 var bareMinutes = regexp.MustCompile(`^(now)?-?\d+m( ago)?$`)
 
@@ -55,8 +57,8 @@ type trimReport struct {
 	Deleted    int64              `json:"deleted"`
 	Partitions []trimmedPartition `json:"partitions"`
 
-	withTable bool
-	warning   error
+	withTable, yes bool
+	warning        error
 }
 
 type trimmedPartition struct {
@@ -71,7 +73,7 @@ type trimmedPartition struct {
 func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	var before string
 	var partitions []int32
-	var dryRun, withTable bool
+	var dryRun, withTable, yes bool
 	var cutOff time.Time
 
 	cmd := &cobra.Command{
@@ -87,6 +89,7 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 	cmd.Flags().Int32SliceVarP(&partitions, "partition", "p", nil, "only these partitions")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "delete nothing: show what would be deleted")
 	cmd.Flags().BoolVar(&withTable, "with-table", false, withTableHelp)
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, yesToTableHelp)
 
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
 		cutOff, err = trimTime(before, time.Now())
@@ -110,8 +113,8 @@ func topicTrim(c *cli.Cluster, o *cli.Output) *cobra.Command {
 			}
 
 			report.Before = cutOff
-			report.DryRun, report.withTable = dryRun, withTable
-			if err := report.carryOut(cmd.Context(), kadm.NewClient(cl), cmd.ErrOrStderr()); err != nil {
+			report.DryRun, report.withTable, report.yes = dryRun, withTable, yes
+			if err := report.carryOut(cmd, cl); err != nil {
 				return err
 			}
 			return o.Print(cmd, report, report.print)
@@ -212,7 +215,9 @@ func planTrim(ctx context.Context, cl *kgo.Client, topic, before string, chosen 
 }
 
 // carryOut deletes the records. A dry run only checks that the topic allows it.
-func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io.Writer) error {
+func (r *trimReport) carryOut(cmd *cobra.Command, cl *kgo.Client) error {
+	ctx, adm := cmd.Context(), kadm.NewClient(cl)
+
 	var starts kadm.Offsets
 	for _, p := range r.Partitions {
 		if p.before > 0 {
@@ -220,14 +225,14 @@ func (r *trimReport) carryOut(ctx context.Context, adm *kadm.Client, warnings io
 		}
 	}
 
-	config, err := configBeforeDeletion(ctx, adm, r.Topic, warnings)
+	config, err := configBeforeDeletion(ctx, adm, r.Topic, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
 
 	sends := !r.DryRun && len(starts) > 0
 	if config == nil || settings.Trimmable(config["cleanup.policy"], config[settings.MirrorOf]) {
-		err = r.checkTable(config, len(starts[r.Topic]), warnings)
+		err = r.checkTable(cmd, cl, config)
 	} else if !sends {
 		err = errors.New(settings.TrimRule)
 	}
@@ -261,32 +266,51 @@ func (r *trimReport) retryByOffset() string {
 	return "run thermocline topic trim --with-table once with each of: " + strings.Join(flags, "; ")
 }
 
-// checkTable guards a table that outlives its topic, whose rows the report does not count. trimmed is a number of partitions.
-func (r *trimReport) checkTable(config map[string]string, trimmed int, warnings io.Writer) error {
+// checkTable guards a table that outlives its topic, whose rows the report does not count.
+func (r *trimReport) checkTable(cmd *cobra.Command, cl *kgo.Client, config map[string]string) error {
 	if !settings.TableOf(config).Outlives() {
 		return nil
 	}
 
 	const loss = "its table would lose all rows before the new start, also those that the topic no longer has and that exist nowhere else"
-	var note string
+	note := func(text string) { cmd.PrintErrf("note: topic %s: %s\n", cli.Shown(r.Topic), text) }
+	deletion := r.tableDeletion()
+	trimmed := len(deletion.Before)
 
 	switch {
 	case strings.EqualFold(strings.TrimSpace(config[tables.EraseSetting]), "false"):
-		note = "its table keeps all rows, since " + tables.EraseSetting + " is false"
+		note("its table keeps all rows, since " + tables.EraseSetting + " is false")
+		return nil
 	case config[settings.MirrorOf] != "":
-		note = "its table keeps all rows while it is a mirror"
+		note("its table keeps all rows while it is a mirror")
+		return nil
 	case trimmed > 0 && r.DryRun:
-		note = loss + ". They are not counted here, and deleting them needs --with-table"
+		note(loss + ". Deleting them needs --with-table")
 	case trimmed > 0 && !r.withTable:
 		return fmt.Errorf("nothing was deleted: %s. To go on, add --with-table. To keep them, lower retention.ms instead", loss)
 	case trimmed < len(r.Partitions):
-		note = "its table keeps its older rows in each partition that loses no record. " + settings.TableRetention + " removes those by age"
-	default:
+		note("its table keeps its older rows in each partition that loses no record. " + settings.TableRetention + " removes those by age")
+	}
+
+	if trimmed == 0 {
 		return nil
 	}
 
-	_, err := fmt.Fprintf(warnings, "note: topic %s: %s\n", cli.Shown(r.Topic), note)
-	return err
+	losesRows := warnOfDeletion(cmd, cl, r.Topic, deletion)
+	if !losesRows || r.DryRun {
+		return nil
+	}
+	return confirm(cmd, r.yes)
+}
+
+func (r *trimReport) tableDeletion() settings.TableDeletion {
+	deletion := settings.TableDeletion{Before: map[int32]int64{}}
+	for _, p := range r.Partitions {
+		if p.before > 0 {
+			deletion.Before[p.Partition] = p.before
+		}
+	}
+	return deletion
 }
 
 func (r *trimReport) print(out io.Writer) error {

@@ -19,6 +19,19 @@ type TableRemoval struct {
 	// Expired are the rows that are too old by the retention or the start of Next.
 	Expired bool
 	Next    TopicTable
+	// Trimmed, unless nil, has the offsets before which DeleteRecords takes the rows.
+	Trimmed *Deletions
+}
+
+// TableDeletion is what a client is about to delete: a whole topic, or its records before some offsets.
+type TableDeletion struct {
+	Topic  bool            `json:"topic,omitempty"`
+	Before map[int32]int64 `json:"before,omitempty"`
+}
+
+// Removal returns the rows that go with it.
+func (d TableDeletion) Removal() TableRemoval {
+	return TableRemoval{All: d.Topic, Trimmed: &Deletions{Before: d.Before}}
 }
 
 // Erasure has the settings that have a say in behind which tombstones a table erases.
@@ -92,6 +105,10 @@ func (v *Values) CheckTableRemoval(before, after map[string]string) error {
 // an IncrementalAlterConfigs that only validates, if one of our own clients has sent that.
 // Kafka numbers its tags from 0.
 const TableLossTag = 10_000
+
+// TableDeletionTag is the tagged field that has a TableDeletion in JSON, in a topic of such a request. The response
+// then counts the rows of that, since DeleteRecords and DeleteTopics cannot only validate.
+const TableDeletionTag = 10_001
 
 // TableLoss counts the rows of a TableRemoval.
 type TableLoss struct {

@@ -1,5 +1,5 @@
-// Package tableloss asks a broker how many rows a change of a topic's settings would take from its table, and puts
-// that in words. `thermocline topic alter` and the console share it.
+// Package tableloss asks a broker how many rows a deletion or a change of a topic's settings would take from its table,
+// and puts that in words. The `thermocline topic` commands and the console share it.
 package tableloss
 
 import (
@@ -28,7 +28,7 @@ type Refusal struct {
 func (r *Refusal) Error() string { return fmt.Sprintf("%v: %s", r.Code, r.Message) }
 
 // Count changes nothing. A nil value in changes deletes its setting.
-func Count(ctx context.Context, broker kmsg.Requestor, topic string, changes map[string]*string) (loss settings.TableLoss, _ error) {
+func Count(ctx context.Context, broker kmsg.Requestor, topic string, changes map[string]*string) (settings.TableLoss, error) {
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
 	for name, value := range changes {
 		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: kmsg.IncrementalAlterConfigOpSet, Value: value}
@@ -37,7 +37,26 @@ func Count(ctx context.Context, broker kmsg.Requestor, topic string, changes map
 		}
 		resource.Configs = append(resource.Configs, change)
 	}
+	return validate(ctx, broker, resource)
+}
 
+// CountDeletion deletes nothing. If the rows cannot be counted, the result says why: the deletion needs other rights than the count.
+func CountDeletion(ctx context.Context, broker kmsg.Requestor, topic string, deletion settings.TableDeletion) settings.TableLoss {
+	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+	text, _ := json.Marshal(deletion) // It has only numbers and a flag.
+	resource.UnknownTags.Set(settings.TableDeletionTag, text)
+
+	loss, err := validate(ctx, broker, resource)
+	if refusal, ok := errors.AsType[*Refusal](err); ok && errors.Is(refusal.Code, kerr.TopicAuthorizationFailed) {
+		return settings.TableLoss{Uncounted: "that needs the right AlterConfigs on the topic"}
+	}
+	if err != nil {
+		return settings.TableLoss{Uncounted: err.Error()}
+	}
+	return loss
+}
+
+func validate(ctx context.Context, broker kmsg.Requestor, resource kmsg.IncrementalAlterConfigsRequestResource) (loss settings.TableLoss, _ error) {
 	request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{resource}, ValidateOnly: true}
 	response, err := request.RequestWith(ctx, broker)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 
 	"thermocline/metadata"
@@ -12,7 +13,7 @@ import (
 	"thermocline/tiering/iceberg"
 )
 
-// CountLoss counts the rows that a change of a topic's settings would take from its table as that is now.
+// CountLoss counts the rows that a change of a topic's settings, or a deletion, would take from its table as that is now.
 func (t *Tables) CountLoss(ctx context.Context, topic *metadata.Topic, removal settings.TableRemoval) (settings.TableLoss, error) {
 	// Clients ask for counts, so those take turns. They do not wait for a worker, whose round may be long.
 	select {
@@ -53,6 +54,9 @@ func countLoss(ctx context.Context, w *writer, t *metadata.Topic, removal settin
 	if removal.Expired {
 		c.cutoff = w.expiry(removal.Next).cutoff
 	}
+	if removal.Trimmed != nil {
+		maps.Copy(c.starts, removal.Trimmed.Before)
+	}
 
 	var bounds []*Bounds
 	if removal.BelowLogStart || removal.BehindTombstones {
@@ -72,7 +76,7 @@ func countLoss(ctx context.Context, w *writer, t *metadata.Topic, removal settin
 		return loss, err
 	}
 	for _, m := range list {
-		if !removal.BelowLogStart && oldestTime(m) >= c.cutoff {
+		if len(c.starts) == 0 && oldestTime(m) >= c.cutoff {
 			continue
 		}
 		if err := c.addManifest(ctx, m, &loss); err != nil {
