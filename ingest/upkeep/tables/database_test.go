@@ -161,6 +161,9 @@ func (db *database) send(op string, id int, after jsonObject, headers ...batch.H
 	if db.fullIdentity && op == "u" {
 		payload["before"] = after // A table only asks whether there is one.
 	}
+	if op == "d" && db.converter == withoutSchemas {
+		payload["before"] = db.after(id) // The row is gone, so that has its key, and null for the rest.
+	}
 
 	db.publish(key, db.convert("value", connect, avro, payload), headers...)
 	if op == "d" && id%2 == 0 {

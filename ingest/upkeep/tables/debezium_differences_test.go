@@ -62,12 +62,37 @@ func TestATableThatBeginsAfterItsSnapshotSaysSo(t *testing.T) {
 
 func TestADeletionShowsThatAColumnWasGone(t *testing.T) {
 	t.Parallel()
-	db := shop(t, 1)
-	db.dropColumn("note")
+	for _, converter := range []string{withSchemas, withoutSchemas} {
+		t.Run(converter, func(t *testing.T) {
+			db := shop(t, 1, usingConverter(converter))
+			db.dropColumn("note")
+			db.remove(1)
+			db.addColumn("note", "string", nil)
+			db.set(2, jsonObject{})
+			db.expectDifferences("column-dropped:note column-reused:note")
+		})
+	}
+}
+
+func usingConverter(converter string) func(*database) {
+	return func(db *database) {
+		db.converter = converter
+		if converter == withoutSchemas {
+			db.registerColumns()
+		}
+	}
+}
+
+// Programs that imitate Debezium may leave the other columns out.
+func TestADeletionWithOnlyItsKeyDropsNoColumn(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1, usingConverter(withoutSchemas))
+
+	all := db.columns
+	db.columns = all[:1]
 	db.remove(1)
-	db.addColumn("note", "string", nil)
-	db.set(2, jsonObject{})
-	db.expectDifferences("column-dropped:note column-reused:note")
+	db.columns = all
+	db.expectEqual()
 }
 
 func TestTwoColumnsAreAddedAgainAtOnce(t *testing.T) {
@@ -292,6 +317,33 @@ func TestALaterNullDoesNotGiveANewColumnItsType(t *testing.T) {
 	db.registerColumns(dbColumn{"amount", "string"})
 	if rows := lines(db.selectAll(db.catchUp())); !strings.Contains(rows, "amount:7") {
 		t.Errorf("expected the amount 7, found\n%s", rows)
+	}
+	db.followAdvice()
+}
+
+// A column that has had only nulls takes the type of a late value, but not of one from before it was added.
+func TestALateValueOfAFormerColumnDoesNotRetypeTheNewOne(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, 2, dbColumn{"tax", "int32"})
+	db.converter = withoutSchemas
+	db.registerColumns(dbColumn{"tax", "string"})
+
+	db.set(1, jsonObject{"tax": 7})
+	db.catchUp()
+	db.dropColumn("tax")
+	db.set(1, jsonObject{})
+
+	db.slow[0] = true // That has the key 2, and not 1.
+	db.addColumn("tax", "string", nil)
+	db.set(2, jsonObject{"tax": "former"})
+	db.dropColumn("tax")
+	db.set(1, jsonObject{})
+	db.addColumn("tax", "int32", nil)
+	db.set(1, jsonObject{})
+	db.work()
+
+	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "tax:former") {
+		t.Errorf("expected no value of the former column in tax, found\n%s", rows)
 	}
 	db.followAdvice()
 }

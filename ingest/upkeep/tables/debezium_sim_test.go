@@ -41,30 +41,52 @@ func TestOneNameComesAndGoesWithoutSchemas(t *testing.T) {
 	for seed := range uint64(2 * *seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newStory(t, seed)
-			s.converter = withoutSchemas
-			for range s.rand.IntN(3) {
-				s.addPartition()
-			}
-			s.widenSubject()
-			s.write(5)
+			s.addAndDropOneName(func() { s.write(1 + s.rand.IntN(4)) })
+		})
 
-			for range 3 {
-				for range 1 + s.rand.IntN(5) {
-					s.addOrDrop("a")
-					s.write(1 + s.rand.IntN(4))
-				}
-
-				// An unfit row shows nothing if it is deleted before it can be decoded. This one stays.
-				s.set(0, jsonObject{})
-				s.catchUp()
-				s.widenSubject()
-				s.checkTags(s.catchUp())
-
-				s.showType("a")
-				s.check()
-			}
+		t.Run(fmt.Sprint(seed, " with deletions"), func(t *testing.T) {
+			s := newStory(t, seed)
+			s.addAs("b", "int32")
+			s.addAndDropOneName(s.writeOrOnlyDelete)
 		})
 	}
+}
+
+// addAndDropOneName calls change after each of those steps.
+func (s *story) addAndDropOneName(change func()) {
+	s.converter = withoutSchemas
+	for range s.rand.IntN(3) {
+		s.addPartition()
+	}
+	s.widenSubject()
+	s.write(5)
+
+	for range 3 {
+		for range 1 + s.rand.IntN(5) {
+			s.addOrDrop("a")
+			change()
+		}
+
+		// An unfit row shows nothing if it is deleted before it can be decoded. This one stays.
+		s.set(0, jsonObject{})
+		s.catchUp()
+		s.widenSubject()
+		s.checkTags(s.catchUp())
+
+		s.showType("a")
+		s.check()
+	}
+}
+
+func (s *story) writeOrOnlyDelete() {
+	ids := slices.Sorted(maps.Keys(s.data))
+	if len(ids) == 0 || s.rand.IntN(2) == 0 {
+		s.write(1 + s.rand.IntN(4))
+		return
+	}
+
+	s.say("only a deletion")
+	s.remove(ids[s.rand.IntN(len(ids))])
 }
 
 func newStory(t *testing.T, seed uint64) *story {
@@ -237,7 +259,7 @@ func (s *story) rename(name, to string) {
 	s.tags[to], s.altered = s.tags[name], true
 }
 
-// write begins with an insert or an update, since a deletion does not show the columns.
+// write begins with an insert or an update, so that a row has the present columns.
 func (s *story) write(changes int) {
 	for i := range changes {
 		id := s.rand.IntN(25)

@@ -395,6 +395,7 @@ func (db *database) registerColumns(former ...dbColumn) {
 	envelope := objectOf([]dbColumn{{"op", "string"}})
 	properties := envelope["properties"].(jsonObject)
 	properties["after"], properties["source"] = objectOf(slices.Concat(former, db.columns)), objectOf(sourceColumns)
+	properties["before"] = properties["after"]
 
 	register(db, db.schemas, "values", schema.Schema{Type: schema.JSON, Text: db.text(envelope)})
 	db.topic.Config[settings.TableValueSubject] = "values"

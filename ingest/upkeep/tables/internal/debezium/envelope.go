@@ -2,6 +2,7 @@ package debezium
 
 import (
 	"bytes"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -29,6 +30,8 @@ type envelope struct {
 	millis, micros       int
 	lsn, file, pos       int
 	db, namespace, table int
+	// sameRows tells that before has the type of after.
+	sameRows bool
 }
 
 // findEnvelope returns nil for any other type. rowKind is how the envelope has its row.
@@ -42,6 +45,7 @@ func findEnvelope(t columns.Type, rowKind columns.Kind) *envelope {
 	if e.after < 0 || e.op < 0 {
 		return nil
 	}
+	e.sameRows = e.before >= 0 && reflect.DeepEqual(t.Fields[e.before].Type, t.Fields[e.after].Type)
 
 	var source columns.Type
 	if e.source >= 0 {

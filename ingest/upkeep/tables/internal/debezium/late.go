@@ -178,7 +178,9 @@ func (r *Reader) belongs(f columns.Field, at Place, moved bool, from *columns.De
 	}
 
 	c := &s.Columns[known]
-	if from.Unordered && !r.table.Fits(c.ID, f.Type) {
+	precedesColumn := c.After != nil && compare(at, *c.After) <= 0
+
+	if from.Unordered && !precedesColumn && !r.table.Fits(c.ID, f.Type) {
 		if compare(at, c.Shown) > 0 {
 			return true, r.retypeLate(c, f, at, from)
 		}
@@ -186,7 +188,7 @@ func (r *Reader) belongs(f columns.Field, at Place, moved bool, from *columns.De
 			c.Since = c.Typed
 		}
 	}
-	if moved || !r.table.Fits(c.ID, f.Type) || c.After != nil && compare(at, *c.After) <= 0 {
+	if moved || !r.table.Fits(c.ID, f.Type) || precedesColumn {
 		s.Note(Reused, f.Name, at.Sent)
 		return false, r.noteAbsence(c, at, from)
 	}

@@ -120,10 +120,16 @@ func (r *Reader) readDecoded(row *iceberg.Row, from *columns.Decoder, v columns.
 	if e != nil {
 		ev, rowType = e.read(v), from.Type.Fields[e.after].Type
 
-		// A deletion's schema may be the only one to show that a column was gone.
+		// A deletion may be the only record to show that a column was gone: by its schema, or else by the row that it deletes.
 		hasValues, err := r.readOperation(row, &ev)
-		if !hasValues && (ev.op != opDelete || o.BySubject) {
+		if !hasValues && ev.op != opDelete {
 			return err
+		}
+		if !hasValues && o.BySubject {
+			ev.row = item(v, e.before)
+			if !e.sameRows || !from.Unordered || ev.connector == "" || !r.source.exceedsKey(rowType.Fields, ev.row) {
+				return nil
+			}
 		}
 	} else if deletesDocument(from.Type, v) {
 		row.Decoded.Deleted = true
@@ -162,13 +168,17 @@ func (r *Reader) readDecoded(row *iceberg.Row, from *columns.Decoder, v columns.
 	h := r.shapeOf(from, rowType.Fields, forms)
 	h.onlyAppends = ev.connector == "postgresql"
 	b, err := r.follow(h, at, incomplete)
-	if err != nil || row.Decoded.Deleted {
+	if err != nil {
 		return err
 	}
 
 	if from.Unordered {
 		r.noteTypes(ev.row, b, at)
 	}
+	if row.Decoded.Deleted {
+		return nil
+	}
+
 	row.Decoded.Partial = row.Decoded.Partial || len(b.fields) < len(h.all.fields)
 	r.fill(row, &ev, b, o.Earlier)
 	return nil

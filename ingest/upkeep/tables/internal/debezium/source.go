@@ -120,6 +120,20 @@ func (s *Source) column(name string) int {
 	return slices.IndexFunc(s.Columns, func(c Column) bool { return c.Name == name })
 }
 
+// exceedsKey tells whether a row names a column that no key has had, if only as null. Debezium's
+// deletions name all columns, but those of programs that imitate it may have the key alone.
+func (s *Source) exceedsKey(fields []columns.Field, row columns.Value) bool {
+	for i, v := range row.Items {
+		hasField := func(form KeyForm) bool {
+			return slices.ContainsFunc(form.Fields, func(f KeyField) bool { return f.Name == fields[i].Name })
+		}
+		if (v.Set || v.Null) && !slices.ContainsFunc(s.Keys, hasField) {
+			return true
+		}
+	}
+	return false
+}
+
 // noteComplete is told of a record whose fields are all known.
 func (s *Source) noteComplete(at Place) {
 	if s.LatestComplete == nil || compare(at, *s.LatestComplete) > 0 {
