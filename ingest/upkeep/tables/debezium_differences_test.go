@@ -348,6 +348,27 @@ func TestALateValueOfAFormerColumnDoesNotRetypeTheNewOne(t *testing.T) {
 	db.followAdvice()
 }
 
+// The subject has two types for the name, so a null shows neither. It still shows that the source has the column.
+func TestANullOfNoKnownTypeDropsNoColumn(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"int32", "string"} {
+		t.Run(kind, func(t *testing.T) {
+			db := newDatabase(t, 2, dbColumn{"tax", kind})
+			db.converter = withoutSchemas
+			db.registerColumns(dbColumn{"tax", "int32"}, dbColumn{"tax", "string"})
+
+			// The partition with the later null is read first, also in each snapshot.
+			db.set(1, jsonObject{"tax": map[string]any{"int32": 7, "string": "seven"}[kind]})
+			db.set(2, jsonObject{})
+
+			if said := kindsOf(db.catchUp().Differences(db.topic)); strings.Contains(said, "column-dropped") {
+				t.Errorf("expected no dropped column, found %q", said)
+			}
+			db.followAdvice()
+		})
+	}
+}
+
 // The subject knows neither column. Only the record between them fits it, so that one is not decoded again.
 func TestANameIsUsedAgainBeforeTheSubjectKnowsIt(t *testing.T) {
 	t.Parallel()

@@ -110,7 +110,7 @@ func (s *story) addOrDrop(name string) {
 	s.altered = true
 }
 
-// showType writes a value. A name that has had several types gets no column from nulls alone.
+// showType writes a value. A name that has had several types gets no type from nulls alone.
 func (s *story) showType(name string) {
 	if s.at(name) < 0 {
 		return

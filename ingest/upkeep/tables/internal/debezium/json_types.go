@@ -65,11 +65,13 @@ func (r *Reader) formsOf(fields []columns.Field, row columns.Value) (forms []byt
 	return forms, exact
 }
 
-// presentForm is the one that fits the column with a field's name. It is absent if there is no such column.
+// presentForm is the one that fits the column with a field's name.
+//
+// Without such a column it is a string, until a value shows better. If a null made no column, its record would seem to lack the field.
 func (r *Reader) presentForm(f columns.Field) fieldForm {
 	id, found := r.columnNamed(f.Name)
 	if !found {
-		return absent
+		return asString
 	}
 
 	for form := asString; form <= asBoolean; form++ {
