@@ -168,15 +168,24 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 		return nil, nil, 0, err
 	}
 
-	// The fence takes the place of the other promotion's handover, so that is read first.
 	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
-	if other := p.otherPromotion(ctx); other != nil {
-		p.allowFor(other, &o)
-	}
-	if err := p.Fence(ctx); err != nil {
-		return nil, nil, 0, err
+	other := p.otherPromotion(ctx)
+	if other == nil {
+		if err := p.Fence(ctx); err != nil {
+			return nil, nil, 0, err
+		}
+		return p.skipAndCarry(ctx, o)
 	}
 
+	// The other promotion's handover fences the old site meanwhile. It is replaced last, since a second run needs it too.
+	p.allowFor(other, &o)
+	if plan, partitions, skipped, err = p.skipAndCarry(ctx, o); err != nil {
+		return nil, nil, 0, err
+	}
+	return plan, partitions, skipped, p.Fence(ctx)
+}
+
+func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (plan *Plan, partitions []Returning, skipped int64, err error) {
 	for left := promoteAttempts; ; left-- {
 		if plan, err = Look(ctx, o); err != nil {
 			return nil, nil, 0, err
@@ -270,6 +279,10 @@ func (p *Promotion) catchUp(ctx context.Context) error {
 
 // Fence tells the old site that it was replaced: through the copy, and through its own store if that takes it.
 func (p *Promotion) Fence(ctx context.Context) error {
+	if p.done {
+		p.warnOfOtherSite(ctx)
+	}
+
 	h, err := p.handover(ctx)
 	if err != nil {
 		return err
@@ -277,10 +290,20 @@ func (p *Promotion) Fence(ctx context.Context) error {
 	return p.decide(ctx, h, storecopy.Replaced)
 }
 
+// handover returns that of this copy's own promotion, or nil.
 func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
+
+	others := false
+	if err == nil && !p.done {
+		others, err = p.isOthers(ctx, h)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.Copy, err)
+	}
+
+	if others {
+		return nil, nil
 	}
 	return h, nil
 }

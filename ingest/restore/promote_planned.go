@@ -47,7 +47,7 @@ func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, [
 	}
 
 	plan, err := p.takeAll(ctx, h, within)
-	if err == nil && !h.Final() {
+	if err == nil {
 		err = checkStillClosed(ctx, p, h.Token)
 	}
 	if err != nil {

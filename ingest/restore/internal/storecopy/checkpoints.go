@@ -123,6 +123,12 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 		return began, nil
 	}
 
+	if r.last == nil {
+		if err := r.copyHandover(ctx, h, newest.Owner); err != nil {
+			return began, err
+		}
+	}
+
 	// A copy that is being promoted has the same handover.
 	limit, err := ReadLimit(ctx, r.o.From, newest)
 	switch {
@@ -144,6 +150,17 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 	}
 	return h.At, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
 		r.o.From, h.At.UTC().Format(time.RFC3339), h.Store, ErrRefused)
+}
+
+// copyHandover lets a promotion of the new copy know of the site that has replaced its source.
+func (r *round) copyHandover(ctx context.Context, h *Handover, owner string) error {
+	r.o.Say("WARNING: the source's site was replaced at %s by the one with the store %s, so this copy is no backup of the cluster. "+
+		"To promote it takes --force", h.At.UTC().Format(time.RFC3339), h.Store)
+
+	if err := h.WriteOver(ctx, r.o.To, r.cluster, owner); err != nil {
+		return fmt.Errorf("the destination %s: %w", r.o.To, err)
+	}
+	return nil
 }
 
 // listCheckpoints lists the source's checkpoints after the copy's newest, and copies the claims among them.

@@ -76,6 +76,8 @@
 //
 //	<cluster>/handovers/<owner>.<token>   "replaced" or "cancelled"; create-only, so that only one of the two happens
 //
+// A first copy of a replaced store gets the handover without that decision. This tells it from the copy's own.
+//
 // To go back, the source becomes a copy of the promoted store (discard.go).
 //
 // # Objects in the copy
