@@ -208,7 +208,12 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 		}
 	}
 	if m.schemas != nil {
-		list.add(m.schemas.copy(ctx, false), "schemas")
+		// No round mends a conflict, so the target is not merely behind then.
+		if err := m.schemas.copy(ctx, false); errors.Is(err, errSchemaMissing) && !lasts(err) {
+			list.add(err, "schemas")
+		} else {
+			s.add(err, "schemas")
+		}
 	}
 	from, to, err := m.rules(ctx, s)
 	s.add(err, "ACLs")

@@ -1,0 +1,26 @@
+package mirror
+
+import "testing"
+
+// What is pending gets the heading "the target is behind", which promises that a round mends it.
+func TestOnlyAMissingSchemaIsPending(t *testing.T) {
+	registries := newMigration(t, nil)
+	expect := func(pending, troubles int) {
+		t.Helper()
+		s := &survey{}
+		found := (&mirror{schemas: registries.start(true)}).pending(t.Context(), s, nil)
+		if len(found) != pending || len(s.first()) != troubles {
+			t.Errorf("expected %d pending and %d others, found %v and %v", pending, troubles, found, s.first())
+		}
+	}
+
+	registries.source.expect("POST /subjects/conflict/versions "+intSchema, `"id"`)
+	registries.source.expect("POST /subjects/missing/versions "+intSchema, `"id"`)
+	expect(1, 0)
+
+	registries.target.expect("POST /subjects/conflict/versions "+longSchema, `"id"`)
+	expect(0, 1)
+
+	registries.source = startRegistry(t, map[string]string{"/subjects": "not JSON"})
+	expect(0, 1)
+}
