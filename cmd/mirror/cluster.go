@@ -97,7 +97,7 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 		r.batches, r.err = nil, errUnanswered
 		byNumber[r.partition] = append(byNumber[r.partition], r)
 	}
-	resp, err := req.RequestWith(ctx, c.raw.Broker(int(reads[0].leader)))
+	resp, err := c.sendFetch(ctx, reads[0].leader, req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -117,6 +117,27 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 			}
 		}
 	}
+}
+
+// fetchByName is a request of the last version that has the topics' names.
+type fetchByName struct{ *kmsg.FetchRequest }
+
+// MaxVersion implements kmsg.Request.
+func (fetchByName) MaxVersion() int16 { return 12 }
+
+// sendFetch names the topics if one has no id. With an inter.broker.protocol.version before 2.8, Kafka 3 gives
+// them none, and still offers the versions that need one.
+func (c *cluster) sendFetch(ctx context.Context, broker int32, req *kmsg.FetchRequest) (*kmsg.FetchResponse, error) {
+	var versioned kmsg.Request = req
+	if slices.ContainsFunc(req.Topics, func(t kmsg.FetchRequestTopic) bool { return t.TopicID == kadm.TopicID{} }) {
+		versioned = fetchByName{req}
+	}
+
+	resp, err := c.raw.Broker(int(broker)).Request(ctx, versioned)
+	if err != nil {
+		return nil, err
+	}
+	return resp.(*kmsg.FetchResponse), nil
 }
 
 // take splits an answer into batches. Brokers cut the last one off where the bytes run out.
