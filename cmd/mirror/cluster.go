@@ -26,6 +26,8 @@ type cluster struct {
 	raw *kgo.Client
 	// probesDenied tells that the user may not ask whether the coordinators are at work.
 	probesDenied atomic.Bool
+	// probesGuessed tells that the user is not shown how many there are.
+	probesGuessed atomic.Bool
 }
 
 func newCluster(cl *kgo.Client) *cluster { return &cluster{Client: kadm.NewClient(cl), raw: cl} }

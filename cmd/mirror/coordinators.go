@@ -40,6 +40,8 @@ func (m *mirror) listGroups(ctx context.Context, c *cluster, partitions int) (ka
 	if partitions == 0 && len(groups) == 0 {
 		return groups, nil
 	}
+
+	c.probesGuessed.Store(partitions == 0)
 	if err := c.probeCoordinators(ctx, partitions); err != nil {
 		return groups, err
 	}

@@ -1,9 +1,11 @@
 package mirror
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -91,6 +93,39 @@ func TestProbesNeedNoRightAndMakeNoTopic(t *testing.T) {
 	}
 	if first, second := probesFor(1), probesFor(1); first != 1 || second != 0 {
 		t.Errorf("expected one probe, and none after its refusal, found %d and %d", first, second)
+	}
+}
+
+// The probes for 50 partitions miss some of 49 or 100.
+func TestAUserWhoCannotProbeEachCoordinatorIsWarned(t *testing.T) {
+	for name, test := range map[string]struct {
+		partitions     int
+		denied, warned bool
+	}{
+		"all rights":        {partitions: 100},
+		"the topic hidden":  {warned: true},
+		"the probes denied": {partitions: 100, denied: true, warned: true},
+	} {
+		source := faked(t, "source", kmsg.DescribeCluster, func(kmsg.Request) kmsg.Response {
+			return &kmsg.DescribeClusterResponse{ClusterAuthorizedOperations: 1 << kadm.OpDescribe}
+		})
+		source.probesDenied.Store(test.denied)
+
+		topics, err := source.ListTopics(t.Context())
+		must(t, err)
+		var offsets kadm.Offsets
+		offsets.Add(kadm.Offset{Topic: "t", TopicID: topics["t"].ID})
+		must(t, source.CommitAllOffsets(t.Context(), "g", offsets))
+
+		var said strings.Builder
+		m := &mirror{source: source, say: voice{out: &said, held: map[string]time.Time{}}}
+		_, err = m.listGroups(t.Context(), source, test.partitions)
+		must(t, err)
+		m.warnOfHiddenGroups(t.Context(), nil)
+
+		if warned := strings.Contains(said.String(), "on the topic "+metadata.OffsetsTopic); warned != test.warned {
+			t.Errorf("%s: expected a warning: %t, found %q", name, test.warned, said.String())
+		}
 	}
 }
 

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata"
 )
 
 // A mirror that has caught up uses few of its rights. A cut-over would find that it lacks one only when the
@@ -47,9 +49,9 @@ func (m *mirror) warnOfHiddenGroups(ctx context.Context, groups []group) {
 		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
 	case !allowed:
 		m.say.once("warning: the source's user lacks DESCRIBE on the cluster, so groups that it may not describe are hidden, and stay behind. It sees %s", groupNames(groups))
-	case m.source.probesDenied.Load():
-		m.say.once("warning: the source's user lacks DESCRIBE on the groups %s*, so groups can be missed while a broker there starts or stops. It sees %s",
-			copiesPrefix, groupNames(groups))
+	case m.source.probesDenied.Load(), m.source.probesGuessed.Load():
+		m.say.once("warning: groups can be missed while a broker of the source is down or starts: "+
+			"grant its user DESCRIBE on the groups %s* and on the topic %s. It sees %.300s", copiesPrefix, metadata.OffsetsTopic, groupNames(groups))
 	}
 }
 
