@@ -127,6 +127,34 @@ func TestACopierNoticesAVersionWhoseNumberIsUsedAgain(t *testing.T) {
 	}
 }
 
+// The source's later versions may lack rows that the copy has, such as after `topic empty --with-table`.
+func TestVerifyTakesNoLaterVersionForTheRecordedOne(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.addRows(p)
+		s.must(s.round(restore.CopyOptions{}))
+		s.addRows(p)
+
+		whole, recorded := s.to.Keys(), newestMetadata(s.to)
+		s.to.take(recorded)
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Repaired: 1}) || !slices.Equal(s.to.Keys(), whole) {
+			s.failf("expected only %s to be copied, found %+v and also %v: %v", recorded, found, without(s.to.Keys(), whole), said.lines)
+		}
+
+		s.to.take(recorded)
+		s.bucket.take(recorded)
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Lost: 1}) || s.drillPasses(s.to.Store) {
+			s.failf("expected both checks to miss %s, found %+v: %v", recorded, found, said.lines)
+		}
+
+		s.must(s.round(restore.CopyOptions{}))
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) || !s.drillPasses(s.to.Store) {
+			s.failf("expected a whole copy after the next round, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 func TestADamagedOlderVersionExpiresFromTheCopy(t *testing.T) {
 	inScene(t, func(s scene) {
 		p := s.createTable()

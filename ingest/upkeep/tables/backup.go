@@ -91,6 +91,26 @@ func (b Bucket) Recorded(ctx context.Context, prefix string, version int64) (*Ba
 	return backup, err
 }
 
+// BackupAt returns one version of a table, or nil if the store no longer has it.
+func BackupAt(ctx context.Context, b Bucket, prefix string, version int64) (*Backup, error) {
+	file, err := b.Store.Head(ctx, prefix+metadataName(version))
+
+	var v *Version
+	if err == nil {
+		v, err = b.loadVersion(ctx, prefix, version, file.Size)
+	}
+
+	switch {
+	case errors.Is(err, object.ErrNotFound):
+		return nil, nil
+	case isTorn(err):
+		return nil, damaged(prefix+metadataName(version), err)
+	case err != nil || v.Current() == nil:
+		return nil, err
+	}
+	return backupOf(b, prefix, v, file), nil
+}
+
 // DropDamagedVersion deletes a table's newest metadata file if that is damaged, so that another can take its place.
 func (b Bucket) DropDamagedVersion(ctx context.Context, prefix string) error {
 	number, file, err := b.newest(ctx, prefix)

@@ -182,16 +182,22 @@ func (v *verifier) mendMarker(ctx context.Context) error {
 	return nil
 }
 
-// copyTableAgain copies the source's table, if that has the recorded version or a later one. A restore allows for a later one.
+// copyTableAgain is for a table whose newest version the copy has lost.
 func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage error) error {
 	// The table is newer than the point. A copier of 0.3.0 has recorded neither versions nor RecentMilli.
 	if damage == nil && v.audit.recorded.RecentMilli != 0 {
 		return nil
 	}
 
-	backup, err := tables.Bucket{Store: v.o.From, Cluster: v.cluster}.Recorded(ctx, prefix, v.audit.recorded.Tables[prefix])
-	if err != nil || backup == nil {
-		return errors.Join(err, damage)
+	backup, err := v.versionToCopy(ctx, prefix)
+	switch {
+	case err != nil:
+		return fmt.Errorf("the source %s: %w", v.o.From, err)
+	case backup == nil && damage == nil:
+		return nil
+	case backup == nil:
+		return fmt.Errorf("%w. The source no longer has that version. Run `thermocline store copy`, whose next checkpoint has the table as it is now. "+
+			"If the cluster writes none, make a new copy in an empty place", damage)
 	}
 
 	if err := v.checkFence(ctx); err != nil {
@@ -206,6 +212,18 @@ func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage err
 
 	v.audit.noteRepaired(prefix, errors.New("the table's newest version was missing or damaged"))
 	return nil
+}
+
+// versionToCopy returns the source's version that the point has recorded. A later one is no substitute: it lacks
+// the rows that were deleted since, and a restore would take it without a word.
+func (v *verifier) versionToCopy(ctx context.Context, prefix string) (*tables.Backup, error) {
+	source := tables.Bucket{Store: v.o.From, Cluster: v.cluster}
+
+	recorded := v.audit.recorded.Tables[prefix]
+	if recorded == 0 {
+		return source.Backup(ctx, prefix, 0)
+	}
+	return tables.BackupAt(ctx, source, prefix, recorded)
 }
 
 // Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
