@@ -54,6 +54,38 @@ func TestACopyThatListsNoCheckpointsIsNotBegunAnew(t *testing.T) {
 	})
 }
 
+// lagging is a store whose listings of checkpoints end with one, unless they begin after a later one.
+type lagging struct {
+	object.Store
+	last string
+}
+
+// List implements object.Store.
+func (l lagging) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	ends := prefix == format.CutPrefix(clusterID) && after <= l.last
+	return l.Store.List(ctx, prefix, after, func(i object.Info) bool {
+		if ends && i.Key > l.last {
+			return false
+		}
+		return fn(i)
+	})
+}
+
+// The snapshots of a checkpoint that is not listed seem to be needed by none.
+func TestNothingExpiresWhileTheNewestCheckpointIsNotListed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		last := slices.Max(keysIn(s.to, string(format.FolderCheckpoints)))
+		s.grow(3)
+
+		err := s.round(restore.CopyOptions{To: lagging{s.to.Store, last}})
+		if !s.drillPasses(s.to.Store) {
+			s.failf("the copy no longer passes the drill after: %v", err)
+		}
+		s.expect(err, object.ErrUnavailable, "nothing expires")
+	})
+}
+
 // The advice for a damaged table gives up its rows.
 func TestATableThatIsNotListedIsNotCalledDamaged(t *testing.T) {
 	inScene(t, func(s scene) {

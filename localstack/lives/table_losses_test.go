@@ -43,6 +43,22 @@ func TestTheLossOfATablesNewestVersionIsNoticed(t *testing.T) {
 	})
 }
 
+func TestALostVersionIsNotTakenForAnotherHistory(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.addRows(p)
+		s.must(s.round(restore.CopyOptions{}))
+		s.checkpoint()
+
+		key := newestMetadata(s.bucket)
+		s.bucket.take(key)
+
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, key)
+		s.must(s.round(restore.CopyOptions{AcceptLoss: true}))
+	})
+}
+
 // rotting returns one object with other bytes than it has the checksum of.
 type rotting struct {
 	object.Store

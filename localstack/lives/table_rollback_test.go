@@ -163,6 +163,22 @@ func (s scene) copyBeforeDeletionsGoBack() (rows, deletions string) {
 	return rows, deletions
 }
 
+// Both stores let go of earlier versions while --verify runs.
+func TestVerifyPassesOverAnEarlierFileThatBothStoresLack(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.deleteARow()
+		earlier := tableKeys(s.bucket, "-deletes.parquet")[0]
+		s.change(p, "d", 2, 3, 4, 5, 6, 7, 8)
+		s.must(s.round(restore.CopyOptions{}))
+
+		s.bucket.take(earlier)
+		s.to.take(earlier)
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
+			s.failf("expected nothing to repair, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 // unreadable is a store that fails to deliver one object.
 type unreadable struct {
 	object.Store

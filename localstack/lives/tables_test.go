@@ -115,6 +115,10 @@ func TestTheCopierMissesATableThatHasBegunAgain(t *testing.T) {
 		for _, acceptLoss := range []bool{false, true} {
 			s.expect(s.round(restore.CopyOptions{AcceptLoss: acceptLoss}), restore.ErrCopyRefused, "has gone on without version")
 		}
+
+		// While the new table cannot be read, it must not pass for a mere loss.
+		failing := unreadable{s.bucket.Store, newestMetadata(s.bucket)}
+		s.expect(s.round(restore.CopyOptions{From: failing, AcceptLoss: true}), object.ErrUnavailable, "the source")
 	})
 }
 
