@@ -11,6 +11,8 @@ import (
 
 	"thermocline/metadata/schema"
 	"thermocline/metadata/settings"
+	"thermocline/tiering"
+	"thermocline/tiering/object/memory"
 )
 
 func (db *database) remedies() string {
@@ -201,6 +203,39 @@ func TestALostListOfDeletionsIsNamed(t *testing.T) {
 	db.catchUp()
 	*db.clock = db.clock.Add(time.Second)
 	db.expectDifferences("records-missed")
+}
+
+func TestScrubNamesALostListOfDeletions(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 3)
+	db.remove(1)
+	key := db.Prefix(db.topic) + db.work().Deleted.Objects[0].Name
+
+	scrub := func(verify bool) []tiering.Damage {
+		var report tiering.ScrubReport
+		must(t, db.scrub(t.Context(), db.topic, true, verify, &report))
+		return report.Damage
+	}
+	isNamed := func(found []tiering.Damage) bool {
+		return len(found) == 1 && strings.HasSuffix(key, found[0].Object) && strings.HasSuffix(found[0].Problem, deletedKeysAdvice)
+	}
+
+	db.Store.(*memory.Store).Corrupt(key, 0)
+	if found := scrub(true); !isNamed(found) {
+		t.Errorf("expected the damaged %s, found %v", key, found)
+	}
+
+	_, err := db.Store.Delete(t.Context(), []string{key})
+	must(t, err)
+	if found := scrub(false); !isNamed(found) {
+		t.Errorf("expected the missing %s, found %v", key, found)
+	}
+
+	db.set(2, jsonObject{})
+	db.catchUp()
+	if found := scrub(true); len(found) > 0 {
+		t.Errorf("expected no damage after the next change, found %v", found)
+	}
 }
 
 func TestADifferenceWarnsUntilItsLastRowIsAccepted(t *testing.T) {

@@ -22,6 +22,10 @@ const (
 	inFlight = time.Minute
 	// smallDeletedKeys is the size up to which the last object is written again with further deletions.
 	smallDeletedKeys = 1 << 20
+
+	deletedKeysSuffix = "-deleted-keys.bin"
+	deletedKeysAdvice = "put it back from a copy of the bucket. Otherwise the table goes on without it at its next change, " +
+		"and a deleted row that has changed its partition may come back"
 )
 
 // deletedKeys are the objects with those deletions. No query needs them, and a table that finds one missing says so.
@@ -179,7 +183,7 @@ func (m *changedRows) rememberDeleted(ctx context.Context) error {
 		return err
 	}
 
-	o, err := m.put(ctx, "metadata", "-deleted-keys.bin", content)
+	o, err := m.put(ctx, "metadata", deletedKeysSuffix, content)
 	m.offsets.Deleted.Objects = append(all, o)
 	return err
 }

@@ -232,12 +232,17 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 			return nil
 		}
 
+		advice := rebuildAdvice
+		if strings.HasSuffix(d.key, deletedKeysSuffix) {
+			advice = deletedKeysAdvice
+		}
+
 		last = d.key
 		report.Damaged++
 		if len(report.Damage) < object.BatchKeysMax {
 			report.Damage = append(report.Damage, tiering.Damage{
 				Object:  strings.TrimPrefix(d.key, w.Cluster+"/"),
-				Problem: fmt.Sprintf("%v; %s", d.err, rebuildAdvice),
+				Problem: fmt.Sprintf("%v; %s", d.err, advice),
 			})
 		}
 		return nil
@@ -258,8 +263,7 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 		report.Bytes += size
 	}
 
-	damagedBefore := report.Damaged
-	err = w.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
+	check := func(o iceberg.Object) error {
 		if size := sizes[o.Name]; size != o.Size {
 			return note(damaged(prefix+o.Name, fmt.Errorf("expected %d bytes, found %d", o.Size, size)))
 		}
@@ -273,7 +277,17 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 			report.VerifiedBytes += o.Size
 		}
 		return note(err)
-	})
+	}
+
+	// Rows are whole without these, so their loss does not hold up the sweep.
+	for _, o := range v.Deleted.Objects {
+		if err := check(o); err != nil {
+			return err
+		}
+	}
+
+	damagedBefore := report.Damaged
+	err = w.eachObject(ctx, prefix, v.Current(), check)
 
 	// After a restore the table may yet go back to an older version.
 	if err != nil || dryRun || w.isClosed() || report.Damaged > damagedBefore || v.Outlives && v.Restore != w.restore {
