@@ -17,6 +17,11 @@ import (
 // errorBytes is enough of a body to find S3's error code in it.
 const errorBytes = 1 << 10
 
+// headsMax bounds how often a HEAD is sent for an object that a GET has found. A balancer may lead each one to that proxy.
+const headsMax = 3
+
+var errHeadDisagrees = errors.New("expected the object that GET delivers, found HTTP 404 for HEAD: check that every backend of a proxy or balancer reaches the store")
+
 // storeHeaders are set by stores, and by no proxy.
 var storeHeaders = []string{"X-Amz-Request-Id", "X-Amz-Id-2", "X-Minio-Error-Code", "X-Guploader-Uploadid"}
 

@@ -287,16 +287,18 @@ func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 		return object.Info{}, object.NewError("head", key, object.ErrRefused, err)
 	}
 
-	unproven := s.http.unproven()
-	info, err := s.headInDialect(ctx, key)
-	if !errors.Is(err, object.ErrNotFound) || s.http.unproven() == unproven {
-		return info, err
-	}
+	for range headsMax {
+		unproven := s.http.unproven()
+		info, err := s.headInDialect(ctx, key)
+		if !errors.Is(err, object.ErrNotFound) || s.http.unproven() == unproven {
+			return info, err
+		}
 
-	if err := confirmAbsent(ctx, s, key, err); err != nil {
-		return info, err
+		if err := confirmAbsent(ctx, s, key, err); err != nil {
+			return info, err
+		}
 	}
-	return s.headInDialect(ctx, key)
+	return object.Info{}, object.NewError("head", key, object.ErrUnavailable, errHeadDisagrees)
 }
 
 func (s *Store) headInDialect(ctx context.Context, key string) (object.Info, error) {

@@ -5,7 +5,10 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"thermocline/tiering/object"
 )
@@ -50,6 +53,48 @@ func TestOnlyTheStoreSaysThatAnObjectIsMissing(t *testing.T) {
 				if !errors.Is(err, c.want) {
 					t.Errorf("%s, %s, %s: expected %v, found %v", name, store, op, c.want, err)
 				}
+			}
+			if err := object.Close(store); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
+
+// A balancer takes turns between the store and a proxy whose store is down.
+func TestAnObjectThatTheStoreHasJustDeliveredIsNotMissing(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
+	for name, c := range map[string]struct {
+		failedHeads int64
+		want        error
+	}{
+		"one HEAD fails":   {1, nil},
+		"two HEADs fail":   {2, nil},
+		"every HEAD fails": {100, object.ErrUnavailable},
+	} {
+		var heads atomic.Int64
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodHead && heads.Add(1) <= c.failedHeads {
+				http.NotFound(w, r)
+				return
+			}
+
+			w.Header().Set("ETag", `"1"`)
+			http.ServeContent(w, r, "", time.Now(), strings.NewReader("body"))
+		}))
+		t.Cleanup(server.Close)
+
+		for _, url := range []string{"s3://bucket?region=r&endpoint=" + server.URL, "minio://" + server.Listener.Addr().String() + "/bucket?region=r"} {
+			store, err := Open(t.Context(), url, object.Options{Attempts: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			heads.Store(0)
+			if _, err := store.Head(t.Context(), "key"); !errors.Is(err, c.want) {
+				t.Errorf("%s, %s: expected %v, found %v", name, store, c.want, err)
 			}
 			if err := object.Close(store); err != nil {
 				t.Error(err)
