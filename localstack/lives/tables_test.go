@@ -152,6 +152,25 @@ func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
 	})
 }
 
+func TestVerifyTakesTheNewestVersionIfNoneIsRecorded(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.addRows(s.createTable())
+		s.must(s.round(restore.CopyOptions{}))
+
+		// Version 0.3.0 writes the state without these fields.
+		state := restore.CopyStateKey(clusterID)
+		older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
+		s.to.write(state, []byte(older.Replace(string(s.to.read(state)))))
+
+		for _, key := range tableKeys(s.to, "") {
+			s.to.take(key)
+		}
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Repaired: 1}) || !s.drillPasses(s.to.Store) {
+			s.failf("expected the table to be copied again, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 // The time is simulated.
 func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
 	inScene(t, func(s scene) {
