@@ -58,12 +58,17 @@ func (c *cluster) probeCoordinators(ctx context.Context, partitions int) error {
 	addProbes(probes, kafkaPartitionOf, cmp.Or(partitions, kafkaCoordinators))
 	addProbes(probes, metadata.CoordinatorSlot, cmp.Or(partitions, metadata.CoordinatorSlots))
 
-	for _, r := range c.FetchManyOffsets(ctx, slices.Collect(maps.Keys(probes))...) {
-		switch err := fetchError(r); {
-		case isDenied(err):
-			c.probesDenied.Store(true) // The broker logs each refusal.
-		case err != nil:
-			return fmt.Errorf("some may not be listed, since a coordinator is not at work: %w", err)
+	// The broker logs each refusal, so one probe goes ahead.
+	names := slices.Sorted(maps.Keys(probes))
+	for _, some := range [][]string{names[:1], names[1:]} {
+		for _, r := range c.FetchManyOffsets(ctx, some...) {
+			switch err := fetchError(r); {
+			case isDenied(err):
+				c.probesDenied.Store(true)
+				return nil
+			case err != nil:
+				return fmt.Errorf("some may not be listed, since a coordinator is not at work: %w", err)
+			}
 		}
 	}
 	return nil

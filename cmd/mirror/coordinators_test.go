@@ -91,7 +91,7 @@ func TestProbesNeedNoRightAndMakeNoTopic(t *testing.T) {
 	if n := probesFor(0); n != 0 {
 		t.Errorf("expected no probe of a cluster that may have no %s, found %d", metadata.OffsetsTopic, n)
 	}
-	if first, second := probesFor(1), probesFor(1); first != 1 || second != 0 {
+	if first, second := probesFor(kafkaCoordinators), probesFor(kafkaCoordinators); first != 1 || second != 0 {
 		t.Errorf("expected one probe, and none after its refusal, found %d and %d", first, second)
 	}
 }
