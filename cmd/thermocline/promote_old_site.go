@@ -148,6 +148,13 @@ func (l leftBehind) printUndone(out io.Writer) {
 		_, _ = fmt.Fprintln(out, "These records are back. Unless it was retention, delete them again with: thermocline topic trim TOPIC --partition P --before offset:N")
 	}
 
+	for _, compaction := range l.Compactions {
+		_, _ = fmt.Fprintf(out, "COMPACTION at the old site, beyond the copy: %s\n", compaction)
+	}
+	if len(l.Compactions) > 0 {
+		_, _ = fmt.Fprintln(out, "Tombstones among these offsets may have expired, so no export has them, and the keys that they erased live on here. Repeat the deletions since the copy.")
+	}
+
 	for _, name := range l.Groups {
 		_, _ = fmt.Fprintf(out, "GROUP with offsets only at the old site: %q\n", name)
 	}

@@ -32,13 +32,15 @@ type Remainder struct {
 	// Trims describe the records that only the replaced site has deleted, and Groups name those that have offsets only there.
 	Trims  []string `json:"trims,omitempty"`
 	Groups []string `json:"groups,omitempty"`
+	// Compactions describe the offsets beyond the copy among which the replaced site may have removed tombstones.
+	Compactions []string `json:"compactions,omitempty"`
 
 	// schemas is Ends.Schemas, and owner its soleOwner.
 	schemas uint64
 	owner   string
 }
 
-// Empty tells that there is nothing of the kind, but for Trims and Groups.
+// Empty tells that there is nothing of the kind, but for Trims, Groups and Compactions.
 func (r *Remainder) Empty() bool {
 	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Changes) == 0
 }
@@ -108,6 +110,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
 	r.Trims = slices.Concat(undoneTrims(ends, old, plan), undoneTableTrims(ends, oldTables, promotedTables))
 	r.Groups = groupsOnlyIn(old, plan)
+	r.Compactions = compactionsBeyond(ends, old, plan)
 	return r, nil
 }
 

@@ -48,6 +48,31 @@ func undoneTableTrims(ends *Ends, old, promoted []keptTable) (trims []string) {
 	return trims
 }
 
+// compactionsBeyond describes the stretches of compacted partitions that the promoted site lacks, and that the replaced one
+// no longer has whole. A tombstone may have been among them, whose key then lives on.
+func compactionsBeyond(ends *Ends, old, promoted *Plan) (stretches []string) {
+	present := maps.Collect(servedPartitions(promoted))
+
+	for key, was := range servedPartitions(old) {
+		now, exists := present[key]
+		if !exists || !was.MayHaveGaps() || metadata.ReservedTopic(now.Topic) {
+			continue
+		}
+
+		from, aborted := ends.Of(key)
+		for _, a := range aborted {
+			from = min(from, a.FirstOffset)
+		}
+
+		if to := max(was.CleanedTo, was.LogStart); to > from {
+			stretches = append(stretches, fmt.Sprintf("topic %s, partition %d, offsets %d to %d", now.Topic, key.Partition, from, to-1))
+		}
+	}
+
+	slices.Sort(stretches)
+	return stretches
+}
+
 func servedPartitions(p *Plan) iter.Seq2[partition.Key, partition.View] {
 	return func(yield func(partition.Key, partition.View) bool) {
 		for _, s := range p.Shards {

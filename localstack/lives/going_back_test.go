@@ -181,6 +181,45 @@ func TestTrimsAndGroupsThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 	}
 }
 
+func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
+	for _, copied := range []bool{false, true} {
+		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.createWith("keys", topicConfigs[2])
+				p := s.history.topics[len(s.history.topics)-1].partitions[0]
+				writeAndCompact := func() {
+					for range 10 {
+						s.write(p, nil)
+					}
+					s.writable(p.key()).upload()
+					s.writable(p.key()).compact()
+					s.sleep(5 * time.Minute)
+					s.checkpoint()
+				}
+
+				writeAndCompact()
+				s.must(s.round(restore.CopyOptions{}))
+				from := p.end
+				writeAndCompact()
+				s.stop()
+
+				expected := []string{fmt.Sprintf("topic keys, partition 0, offsets %d to %d", from, p.end-1)}
+				if copied {
+					s.must(s.round(restore.CopyOptions{}))
+					expected = nil
+				}
+
+				s.promote(s.to)
+				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+				s.must(err)
+				if !slices.Equal(remainder.Compactions, expected) {
+					s.failf("expected %q, found %q", expected, remainder.Compactions)
+				}
+			})
+		})
+	}
+}
+
 func TestTheLastSchemaThatACopyHasLostKeepsItsNumber(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.useRegistry(true)
