@@ -182,15 +182,14 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 
 func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotion) error {
 	ctx, began := cmd.Context(), time.Now()
-	o := restore.Options{Store: promotion.Copy}
-	plan, err := restore.Look(ctx, o)
+	if p.dryRun {
+		return p.showDryRun(cmd, promotion, began)
+	}
+
+	plan, err := restore.Look(ctx, restore.Options{Store: promotion.Copy})
 	if err != nil {
 		return err
 	}
-	if p.dryRun {
-		return p.showDryRun(cmd, plan, o, began)
-	}
-
 	if err := p.checkLost(ctx, plan, promotion.Say); err != nil {
 		return err
 	}
@@ -215,8 +214,20 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	return report.incomplete("is promoted", "put them back under the same keys")
 }
 
-func (p *promoting) showDryRun(cmd *cobra.Command, plan *restore.Plan, o restore.Options, began time.Time) error {
-	report, err := p.report(cmd.Context(), plan, o, began)
+func (p *promoting) showDryRun(cmd *cobra.Command, promotion *restore.Promotion, began time.Time) error {
+	ctx := cmd.Context()
+	if err := p.checkNoOtherSite(ctx, promotion); errors.Is(err, restore.ErrReplaced) {
+		promotion.Say("WARNING: without --dry-run this is refused: %v", err)
+	}
+
+	o := promotion.Options(ctx)
+	o.Say = nil // no progress
+	plan, err := restore.Look(ctx, o)
+	if err != nil {
+		return err
+	}
+
+	report, err := p.report(ctx, plan, o, began)
 	if err != nil {
 		return err
 	}

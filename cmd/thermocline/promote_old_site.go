@@ -18,10 +18,10 @@ import (
 func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) error {
 	ctx := cmd.Context()
 	promotion.Say("%s has been promoted already.", promotion.Copy)
-	if !p.dryRun {
-		if err := promotion.Fence(ctx); err != nil {
-			return err
-		}
+	if p.dryRun {
+		promotion.WarnOfOtherSite(ctx)
+	} else if err := promotion.Fence(ctx); err != nil {
+		return err
 	}
 	if promotion.Old == nil {
 		return nil

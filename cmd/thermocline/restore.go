@@ -134,8 +134,11 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	if plan.Replaced != nil && !r.ignorePromotion && !r.dryRun {
-		return plan.Replaced
+	if plan.Replaced != nil && !r.ignorePromotion {
+		if !r.dryRun {
+			return plan.Replaced
+		}
+		o.Say("WARNING: without --dry-run this is refused: %v", plan.Replaced)
 	}
 	done := !plan.Ready.IsZero() && !r.dryRun && r.to == "" && r.skip == 0
 	if done {

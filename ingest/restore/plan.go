@@ -50,6 +50,8 @@ type Options struct {
 	closedFor uint64
 	// unknownLives is how many restores and recoveries may have happened of which the store knows nothing.
 	unknownLives uint64
+	// successor is the handover of a site that has replaced the cluster, if another store tells of one.
+	successor *storecopy.Handover
 	// jobsApart takes no job back for having read the output of another.
 	jobsApart bool
 }
@@ -164,10 +166,13 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.open(ctx, &o); err != nil {
 		return nil, err
 	}
-	if p.Replaced = checkNotReplaced(ctx, o.Store, p.newest); errors.Is(p.Replaced, ErrReplaced) {
+	successor, err := knownSuccessor(ctx, p, &o)
+	if err != nil {
+		return nil, err
+	}
+	if successor != nil {
+		p.Replaced = replacedError(o.Store, successor)
 		o.unknownLives += livesElsewhere
-	} else if p.Replaced != nil {
-		return nil, p.Replaced
 	}
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err

@@ -52,6 +52,10 @@ type Promotion struct {
 	// whole is the last point that the copier has finished, or nil.
 	whole *storecopy.Point
 	done  bool
+	// skipped is how many offsets the promoted site skips, or 0 if that is not known.
+	skipped int64
+	// warned are the warnings that were given.
+	warned []string
 	// unrepaired tells that a planned promotion has found damage which the old store has too.
 	unrepaired bool
 	// OldFenced tells that Old says what the copy says to the old site.
@@ -115,16 +119,34 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 func (p *Promotion) Age() time.Duration { return max(time.Since(p.asOf), 0) }
 
 // checkNotReplaced fails with ErrReplaced if another site has taken the place of the life that has written a
-// store's newest checkpoint. In the copy itself, the same handover tells of a promotion that has not ended.
+// store's newest checkpoint. A copy passes, since --force may promote it all the same.
 func checkNotReplaced(ctx context.Context, store object.Store, newest *format.Cut) error {
+	h, copied, err := successorOf(ctx, store, newest)
+	if h == nil || copied {
+		return err
+	}
+	return replacedError(store, h)
+}
+
+// successorOf returns the handover of such a site, or nil, and whether the store is a copy.
+// In a copy, a handover that was decided there tells of its own promotion, which has not ended.
+func successorOf(ctx context.Context, store object.Store, newest *format.Cut) (_ *storecopy.Handover, copied bool, _ error) {
 	h, err := storecopy.ReadHandover(ctx, store, newest.Cluster, newest.Owner)
 	if err != nil || !h.Final() {
-		return err
-	}
-	if copied, err := isCopy(ctx, store, newest); copied || err != nil {
-		return err
+		return nil, false, err
 	}
 
+	own := false
+	if copied, err = isCopy(ctx, store, newest); copied {
+		own, err = h.DecidedIn(ctx, store, newest.Cluster, newest.Owner)
+	}
+	if own || err != nil {
+		return nil, copied, err
+	}
+	return h, copied, nil
+}
+
+func replacedError(store object.Store, h *storecopy.Handover) error {
 	return fmt.Errorf("%s: %w at %s, by the one with the store %s. To go back, copy that here with `thermocline store copy`, and run `thermocline promote --planned`. "+
 		"If that site is lost too, `thermocline restore --ignore-promotion --skip-offsets` brings this one back as it was then",
 		store, ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
@@ -168,37 +190,46 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 		return nil, nil, 0, err
 	}
 
-	o := Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy}
-	other := p.otherPromotion(ctx)
-	if other == nil {
-		if err := p.Fence(ctx); err != nil {
-			return nil, nil, 0, err
+	o := p.Options(ctx)
+	for left := promoteAttempts; ; left-- {
+		plan, partitions, err = p.skipAndCarry(ctx, o)
+		if !errors.Is(err, ErrLives) || left == 1 {
+			return plan, partitions, p.skipped, err
 		}
-		return p.skipAndCarry(ctx, o)
 	}
-
-	// The other promotion's handover fences the old site meanwhile. It is replaced last, since a second run needs it too.
-	p.allowFor(other, &o)
-	if plan, partitions, skipped, err = p.skipAndCarry(ctx, o); err != nil {
-		return nil, nil, 0, err
-	}
-	return plan, partitions, skipped, p.Fence(ctx)
 }
 
-func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (plan *Plan, partitions []Returning, skipped int64, err error) {
-	for left := promoteAttempts; ; left-- {
-		if plan, err = Look(ctx, o); err != nil {
-			return nil, nil, 0, err
-		}
-		if skipped, err = plan.SkipOffsets(ctx, o, p.Skip); err != nil {
-			return nil, nil, 0, err
-		}
+// Options are those with which AfterLoss reads the copy. It warns if another one was promoted.
+func (p *Promotion) Options(ctx context.Context) Options {
+	other := p.otherPromotion(ctx)
+	if other != nil {
+		p.warnOf(other)
+	}
+	return Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy, successor: other}
+}
 
-		partitions, err = p.carry(ctx, plan)
-		if !errors.Is(err, ErrLives) || left == 1 {
-			return plan, partitions, skipped, err
+func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Returning, error) {
+	plan, err := Look(ctx, o)
+	if err != nil {
+		return nil, nil, err
+	}
+	if p.skipped, err = plan.SkipOffsets(ctx, o, p.Skip); err != nil {
+		return nil, nil, err
+	}
+
+	// Another promotion's handover fences the old site meanwhile. It is replaced last, since a second run needs it too.
+	first := o.successor == nil
+	if first {
+		if err := p.Fence(ctx); err != nil {
+			return nil, nil, err
 		}
 	}
+
+	partitions, err := p.carry(ctx, plan)
+	if err == nil && !first {
+		err = p.Fence(ctx)
+	}
+	return plan, partitions, err
 }
 
 // carry records how far each partition goes, and writes the checkpoint that the new site is founded from.
@@ -217,6 +248,7 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	if err != nil {
 		return nil, err
 	}
+	ends.Skipped = p.skipped
 	if err := ends.write(ctx, p.Copy, plan.Cluster); err != nil {
 		return nil, err
 	}
@@ -280,7 +312,12 @@ func (p *Promotion) catchUp(ctx context.Context) error {
 // Fence tells the old site that it was replaced: through the copy, and through its own store if that takes it.
 func (p *Promotion) Fence(ctx context.Context) error {
 	if p.done {
-		p.warnOfOtherSite(ctx)
+		p.WarnOfOtherSite(ctx)
+
+		// The promotion may have been cut off before its handover. The fence must not wait for Ends that cannot be read.
+		if ends, err := loadEnds(ctx, p.Copy, storecopy.EndsKey(p.cluster, p.owner)); err == nil {
+			p.skipped = ends.Skipped
+		}
 	}
 
 	h, err := p.handover(ctx)
@@ -294,8 +331,11 @@ func (p *Promotion) Fence(ctx context.Context) error {
 func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 	h, err := storecopy.ReadHandover(ctx, p.Copy, p.cluster, p.owner)
 
+	// Once a promotion has ended, its handover has all that it has skipped.
+	ended := p.done && h != nil && h.Skipped >= p.skipped
+
 	others := false
-	if err == nil && !p.done {
+	if err == nil && !ended {
 		others, err = p.isOthers(ctx, h)
 	}
 	if err != nil {
@@ -310,12 +350,9 @@ func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 
 // decide carries out or cancels the promotion that h has begun, unless another command has decided otherwise.
 func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage storecopy.Stage) error {
-	if h == nil || h.Stage != stage {
+	if h == nil || h.Stage != stage || h.Skipped < p.skipped {
 		h = h.Next(stage, p.Copy.String())
-		h.Skipped = p.Skip
-		if p.Skip == SkipAuto && p.whole != nil {
-			h.Skipped = OffsetsToSkip(p.whole.CheckpointAt)
-		}
+		h.Skipped = max(h.Skipped, p.skipped)
 	}
 
 	won, err := h.Decide(ctx, p.Copy, p.cluster, p.owner)

@@ -17,7 +17,7 @@ import (
 func (p *Promotion) otherPromotion(ctx context.Context) *storecopy.Handover {
 	other, err := p.otherInOld(ctx)
 	if err != nil {
-		p.Say("WARNING: the old store does not tell whether another copy was promoted. If one was, both sites may give out the same offsets: %v", err)
+		p.warnOnce("the old store does not tell whether another copy was promoted. If one was, both sites may give out the same offsets: %v", err)
 	}
 	if other != nil {
 		return other
@@ -25,7 +25,7 @@ func (p *Promotion) otherPromotion(ctx context.Context) *storecopy.Handover {
 
 	other, err = p.otherIn(ctx, p.Copy, p.owner)
 	if err != nil {
-		p.Say("WARNING: the copy does not tell whether another one was promoted. If one was, both sites may give out the same offsets: %v", err)
+		p.warnOnce("the copy does not tell whether another one was promoted. If one was, both sites may give out the same offsets: %v", err)
 	}
 	return other
 }
@@ -83,19 +83,8 @@ func (p *Promotion) CheckNoOtherSite(ctx context.Context) error {
 	return fmt.Errorf("the source of %s: %w at %s, by the one with the store %s", p.Copy, ErrReplaced, other.At.UTC().Format(time.RFC3339), other.Store)
 }
 
-// allowFor has this site begin beyond the offsets and leader epochs that the other one may have given out.
-// The copy's age does not show those, since the last round may just have brought it up to date.
-func (p *Promotion) allowFor(other *storecopy.Handover, o *Options) {
-	p.warnOf(other)
-
-	o.unknownLives += livesElsewhere
-	if p.Skip == SkipAuto {
-		p.Skip = OffsetsToSkip(p.asOf) + offsetsSince(other)
-	}
-}
-
-// warnOfOtherSite is for a promotion that has ended, and is about to take the place of the other one's handover.
-func (p *Promotion) warnOfOtherSite(ctx context.Context) {
+// WarnOfOtherSite is for a promotion that has ended, and is about to take the place of the other one's handover.
+func (p *Promotion) WarnOfOtherSite(ctx context.Context) {
 	other, _ := p.otherInOld(ctx) // The fence mends or reports a handover that cannot be read.
 
 	// A copier that goes back writes one in this site's name.
@@ -110,5 +99,14 @@ func (p *Promotion) warnOfOtherSite(ctx context.Context) {
 }
 
 func (p *Promotion) warnOf(other *storecopy.Handover) {
-	p.Say("WARNING: the copy %s was promoted too. That site takes writes until this command is given its store as --old-store", other.Store)
+	p.warnOnce("the copy %s was promoted too. That site takes writes until this command is given its store as --old-store", other.Store)
+}
+
+// warnOnce is for what a promotion finds each time it looks.
+func (p *Promotion) warnOnce(format string, args ...any) {
+	warning := fmt.Sprintf(format, args...)
+	if !slices.Contains(p.warned, warning) {
+		p.warned = append(p.warned, warning)
+		p.Say("WARNING: %s", warning)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
@@ -57,4 +58,14 @@ func inheritedRows(p *Plan, sameSite bool) ([]metadata.Row, error) {
 		return cutRows(p.Cut), nil
 	}
 	return metadata.WithoutClusterSetting(cutRows(p.Cut), settings.Drained)
+}
+
+// knownSuccessor returns the handover of the site that has replaced a plan's cluster, or nil.
+func knownSuccessor(ctx context.Context, p *Plan, o *Options) (*storecopy.Handover, error) {
+	if o.successor != nil {
+		return o.successor, nil
+	}
+
+	h, _, err := successorOf(ctx, o.Store, p.newest)
+	return h, err
 }

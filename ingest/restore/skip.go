@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"thermocline/ingest/partition"
-	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
@@ -52,7 +51,7 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 		count = OffsetsToSkip(p.CompleteUntil)
 
 		if p.Replaced != nil {
-			elsewhere, err := offsetsElsewhere(ctx, o.Store, p.newest)
+			elsewhere, err := offsetsElsewhere(ctx, p, &o)
 			if err != nil {
 				return 0, err
 			}
@@ -83,16 +82,21 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 }
 
 // offsetsElsewhere is how many the site that has replaced a cluster may have skipped, and given out since.
-func offsetsElsewhere(ctx context.Context, store object.Store, newest *format.Cut) (int64, error) {
-	h, err := storecopy.ReadHandover(ctx, store, newest.Cluster, newest.Owner)
+func offsetsElsewhere(ctx context.Context, p *Plan, o *Options) (int64, error) {
+	h, err := knownSuccessor(ctx, p, o)
 	if h == nil {
 		return 0, err
 	}
-	return offsetsSince(h), nil
-}
+	if h.Skipped > 0 {
+		return h.Skipped + OffsetsToSkip(h.At), nil
+	}
 
-// offsetsSince is the same for the site whose promotion has written a handover.
-func offsetsSince(h *storecopy.Handover) int64 { return h.Skipped + OffsetsToSkip(h.At) }
+	// Release 0.3.0 went by the age of its copy, and rounded up. No copy is older than the cluster.
+	cluster, err := metadata.CutCluster(cutRows(p.newest))
+	seconds := int64(max(h.At.Sub(cluster.Created), 0) / time.Second)
+	atMost := min(2*skipLeast+seconds*skipPerSecond, SkipMax)
+	return atMost + OffsetsToSkip(h.At), err
+}
 
 // KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead
 // (partition.Stored.AllowSequenceGaps). Those before 0.4.0 would write it twice.

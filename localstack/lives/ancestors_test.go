@@ -193,6 +193,11 @@ func TestAPromotionWarnsOfAHandoverThatItCannotRead(t *testing.T) {
 		if !said.has("does not tell whether another copy was promoted") {
 			s.failf("expected a warning, found %q", said.lines)
 		}
+
+		promotion.Options(s.ctx)
+		if len(said.lines) != 1 {
+			s.failf("expected it once, found %q", said.lines)
+		}
 	})
 }
 

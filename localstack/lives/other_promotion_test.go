@@ -1,7 +1,9 @@
 package lives
 
 import (
+	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -148,5 +150,166 @@ func TestAPlannedPromotionDoesNotGoOnAfterThatOfAnotherCopy(t *testing.T) {
 
 		_, _, err = s.open(s.to.Store, s.bucket.Store).Planned(s.ctx, time.Minute)
 		s.expect(err, nil, "that of another copy")
+	})
+}
+
+// cutOff promotes a copy through stores that fail after so many writes. It tells whether the promotion has come so far.
+func (s scene) cutOff(copied *bucket, skip int64, writes int64) (skipped int64, reached bool) {
+	var written atomic.Int64
+	failing := func(store object.Store) object.Store {
+		f := faulty.New(store, 1)
+		f.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && written.Add(1) > writes {
+				return object.NewError("put", op.Key, object.ErrFull, nil)
+			}
+			return nil
+		})
+		return f
+	}
+
+	p := s.open(failing(copied.Store), failing(s.bucket.Store))
+	p.Skip = skip
+	_, _, skipped, _ = p.AfterLoss(s.ctx) // It fails, unless only the old store is left to tell.
+	return skipped, written.Load() > writes
+}
+
+// finish runs a promotion again, and returns how many offsets it has skipped. earlier is that of the run before.
+func (s scene) finish(copied *bucket, skip, earlier int64) int64 {
+	p := s.open(copied.Store, s.bucket.Store)
+	p.Skip = skip
+
+	done, err := p.Open(s.ctx)
+	if s.must(err); done {
+		s.must(p.Fence(s.ctx))
+		return earlier
+	}
+
+	_, _, skipped, err := p.AfterLoss(s.ctx)
+	s.must(err)
+	return skipped
+}
+
+func TestTheNextPromotionAllowsForOneThatWasCutOffAtAnyWrite(t *testing.T) {
+	cases := map[string]struct {
+		// forced has another copy promoted before, and begunLate has this one begin after that.
+		forced, begunLate bool
+		// skip is that of the second run.
+		skip int64
+	}{
+		"first":                          {skip: restore.SkipAuto},
+		"first, with a larger skip":      {skip: 50_000_000_000},
+		"forced":                         {forced: true, skip: restore.SkipAuto},
+		"forced, in a copy of the first": {forced: true, begunLate: true, skip: restore.SkipAuto},
+	}
+
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.stop()
+				s.must(s.round(restore.CopyOptions{}))
+				early := s.duplicate(s.to)
+
+				start := early
+				if c.forced {
+					s.finish(s.to, restore.SkipAuto, 0)
+					s.sleep(time.Second)
+				}
+				if c.begunLate {
+					start = &bucket{Store: memory.New(memory.Options{}), life: s.life}
+					s.must(s.round(restore.CopyOptions{To: start.Store}))
+				}
+
+				old := s.bucket
+				defer func() { s.bucket = old }()
+
+				for writes, reached := int64(0), true; reached; writes++ {
+					s.bucket = s.duplicate(old)
+					copied := s.duplicate(start)
+
+					var skipped int64
+					skipped, reached = s.cutOff(copied, restore.SkipAuto, writes)
+					s.sleep(time.Second)
+					skipped = s.finish(copied, c.skip, skipped)
+
+					s.sleep(time.Second)
+					s.expectBeyond(s.open(s.duplicate(early).Store, s.bucket.Store), skipped)
+				}
+			})
+		})
+	}
+}
+
+func TestARefusedCancellationKeepsWhatThePromotionHasSkipped(t *testing.T) {
+	inScene(t, func(s scene) {
+		const skip = 50_000_000_000
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second := s.duplicate(s.to)
+
+		cancelling, promoting := s.open(s.to.Store, s.bucket.Store), s.open(s.to.Store, s.bucket.Store)
+		promoting.Skip = skip
+		_, _, _, err := promoting.AfterLoss(s.ctx)
+		s.must(err)
+
+		s.expect(cancelling.Cancel(s.ctx), nil, "replaced for good")
+		s.expectBeyond(s.open(second.Store, s.bucket.Store), skip)
+	})
+}
+
+func TestARestoreInAFirstCopyOfAReplacedStoreKnowsOfThePromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		_, skipped := s.promoteOneOfTwo()
+		saved := memory.New(memory.Options{})
+		s.must(s.round(restore.CopyOptions{To: saved}))
+
+		plan := s.plan(saved)
+		s.expect(plan.Replaced, restore.ErrReplaced, "--ignore-promotion")
+
+		count, err := plan.SkipOffsets(s.ctx, restore.Options{Store: saved}, restore.SkipAuto)
+		if s.must(err); count < skipped+restore.OffsetsToSkip(time.Now()) {
+			s.failf("expected a skip far beyond %d, found %d", skipped, count)
+		}
+	})
+}
+
+func TestAPromotionAllowsForOneWhoseHandoverHasNoSkip(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		second, owner := s.duplicate(s.to), s.plan(s.to.Store).Cut.Owner
+
+		// The copies are three hours old, and the old store is not.
+		s.sleep(3 * time.Hour)
+		s.grow(1)
+		s.stop()
+		s.promote(s.to)
+
+		// So release 0.3.0 skips 12 billion, and writes this.
+		handover := fmt.Sprintf(`{"v":1,"stage":"replaced","token":1,"at":%q,"store":"file:///b"}`, time.Now().Format(time.RFC3339))
+		s.bucket.write(clusterID+"/handovers/"+owner, []byte(handover))
+
+		s.expectBeyond(s.open(second.Store, s.bucket.Store), 12_000_000_000)
+	})
+}
+
+func TestADryRunAllowsForAnotherPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		second, _ := s.promoteOneOfTwo()
+
+		said, p := &output{}, s.open(second.Store, s.bucket.Store)
+		p.Say = said.say
+		o := p.Options(s.ctx)
+		if !said.has("was promoted too") {
+			s.failf("expected a warning, found %q", said.lines)
+		}
+
+		plan, err := restore.Look(s.ctx, o)
+		s.must(err)
+		shown, err := plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
+		s.must(err)
+
+		_, _, skipped, err := p.AfterLoss(s.ctx)
+		if s.must(err); shown != skipped {
+			s.failf("expected a skip of %d, as shown, found %d", shown, skipped)
+		}
 	})
 }

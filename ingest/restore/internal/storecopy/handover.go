@@ -42,7 +42,7 @@ type Handover struct {
 	At time.Time `json:"at"`
 	// Store is the URL of the promoted copy, without secrets.
 	Store string `json:"store"`
-	// Skipped is about how many offsets the promoted site may have skipped. Release 0.3.0 leaves it out.
+	// Skipped is how many offsets the promoted site has skipped at most, or 0 if that is not known. Release 0.3.0 leaves it out.
 	Skipped int64 `json:"skipped,omitempty"`
 }
 
@@ -252,7 +252,7 @@ func (h *Handover) Next(stage Stage, store string) *Handover {
 
 	next.Token = uint64(next.At.UnixMilli())
 	if h.Closes() {
-		next.Token = h.Token
+		next.Token, next.Skipped = h.Token, h.Skipped
 	}
 	return next
 }
