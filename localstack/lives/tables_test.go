@@ -152,23 +152,46 @@ func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
 	})
 }
 
-func TestVerifyTakesTheNewestVersionIfNoneIsRecorded(t *testing.T) {
-	inScene(t, func(s scene) {
-		s.addRows(s.createTable())
-		s.must(s.round(restore.CopyOptions{}))
+// The source's later versions may lack rows that the copy has had.
+func TestVerifyTakesTheCheckpointsVersionIfNoneIsRecorded(t *testing.T) {
+	for name, lose := range map[string]func(copied *bucket){
+		"its metadata file is lost":    func(b *bucket) { b.take(newestMetadata(b)) },
+		"its metadata file is damaged": func(b *bucket) { b.write(newestMetadata(b), []byte("{")) },
+		"all its files are lost": func(b *bucket) {
+			for _, key := range tableKeys(b, "") {
+				b.take(key)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				p := s.createTable()
+				s.addRows(p)
+				s.must(s.round(restore.CopyOptions{}))
+				s.addRows(p)
+				s.must(s.round(restore.CopyOptions{}))
+				s.addRows(p)
 
-		// Version 0.3.0 writes the state without these fields.
-		state := restore.CopyStateKey(clusterID)
-		older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
-		s.to.write(state, []byte(older.Replace(string(s.to.read(state)))))
+				// Version 0.3.0 writes the state without these fields.
+				state := restore.CopyStateKey(clusterID)
+				older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
+				s.to.write(state, []byte(older.Replace(string(s.to.read(state)))))
 
-		for _, key := range tableKeys(s.to, "") {
-			s.to.take(key)
-		}
-		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Repaired: 1}) || !s.drillPasses(s.to.Store) {
-			s.failf("expected the table to be copied again, found %+v: %v", found, said.lines)
-		}
-	})
+				had := newestMetadata(s.to)
+				lose(s.to)
+				found, said := s.verify(s.bucket.Store, s.to.Store)
+				if found != (verified{Repaired: 1}) || newestMetadata(s.to) != had || !s.drillPasses(s.to.Store) {
+					s.failf("expected %s to be copied again, found %+v and %s: %v", had, found, newestMetadata(s.to), said.lines)
+				}
+
+				lose(s.to)
+				s.bucket.take(had)
+				if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Lost: 1}) {
+					s.failf("expected %s to be missed, found %+v: %v", had, found, said.lines)
+				}
+			})
+		})
+	}
 }
 
 // The time is simulated.

@@ -111,6 +111,23 @@ func BackupAt(ctx context.Context, b Bucket, prefix string, version int64) (*Bac
 	return backupOf(b, prefix, v, file), nil
 }
 
+// VersionAt returns the number of a table's newest version at a time, in Unix milliseconds, or 0. The store may no longer have it.
+func VersionAt(ctx context.Context, b Bucket, prefix string, unixMilli int64) (int64, error) {
+	all, err := b.backups(ctx, prefix)
+	if err != nil || len(all.files) == 0 {
+		return 0, err
+	}
+
+	later, err := all.firstNeeded(ctx, unixMilli)
+	if err != nil {
+		return 0, err
+	}
+	if later < len(all.files) {
+		return all.number(all.files[later]) - 1, nil
+	}
+	return all.number(all.files[later-1]), nil
+}
+
 // DropDamagedVersion deletes a table's newest metadata file if that is damaged, so that another can take its place.
 func (b Bucket) DropDamagedVersion(ctx context.Context, prefix string) error {
 	number, file, err := b.newest(ctx, prefix)

@@ -189,12 +189,24 @@ func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage err
 		return nil
 	}
 
-	backup, err := v.versionToCopy(ctx, prefix)
+	source := tables.Bucket{Store: v.o.From, Cluster: v.cluster}
+	version, err := v.versionToCopy(ctx, source, prefix)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", v.o.From, err)
+	}
+
+	if damage == nil {
+		_, damage = tables.Bucket{Store: v.o.To, Cluster: v.cluster}.Recorded(ctx, prefix, version)
+		if !tables.Damaged(damage) {
+			return damage
+		}
+	}
+
+	// A table that is newer than the checkpoint has nothing earlier than its first version.
+	backup, err := tables.BackupAt(ctx, source, prefix, max(version, 1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("the source %s: %w", v.o.From, err)
-	case backup == nil && damage == nil:
-		return nil
 	case backup == nil:
 		return fmt.Errorf("%w. The source no longer has that version. Run `thermocline store copy`, whose next checkpoint has the table as it is now. "+
 			"If the cluster writes none, make a new copy in an empty place", damage)
@@ -214,16 +226,14 @@ func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage err
 	return nil
 }
 
-// versionToCopy returns the source's version that the point has recorded. A later one is no substitute: it lacks
-// the rows that were deleted since, and a restore would take it without a word.
-func (v *verifier) versionToCopy(ctx context.Context, prefix string) (*tables.Backup, error) {
-	source := tables.Bucket{Store: v.o.From, Cluster: v.cluster}
-
-	recorded := v.audit.recorded.Tables[prefix]
-	if recorded == 0 {
-		return source.Backup(ctx, prefix, 0)
+// versionToCopy returns the version that the point has recorded, or else the one that its checkpoint has had. A later
+// one is no substitute: it lacks the rows that were deleted since, and a restore would take it without a word.
+func (v *verifier) versionToCopy(ctx context.Context, source tables.Bucket, prefix string) (int64, error) {
+	point := v.audit.recorded
+	if version := point.Tables[prefix]; version > 0 {
+		return version, nil
 	}
-	return tables.BackupAt(ctx, source, prefix, recorded)
+	return tables.VersionAt(ctx, source, prefix, point.CheckpointAt.UnixMilli())
 }
 
 // Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
