@@ -91,7 +91,7 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 	err = eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
 		err := checkTable(ctx, bucket, t, p.Copy)
 		if err == nil && mayGoBack(t, notes[t]) {
-			err = bucket.CheckRollback(ctx, t, notes[t], logStarts(p, t))
+			err = bucket.CheckRollback(ctx, t, notes[t], restoredLog(p, t))
 		}
 
 		switch {
@@ -157,20 +157,21 @@ func mayGoBack(t *metadata.Topic, note tables.Restored) bool {
 	return settings.TableOf(t.Config).Upserts() || note.From != 0 || note.To != 0
 }
 
-func logStarts(p *Plan, t *metadata.Topic) []int64 {
-	starts := make([]int64, len(t.Shards))
+func restoredLog(p *Plan, t *metadata.Topic) tables.RestoredLog {
+	log := tables.RestoredLog{Starts: make([]int64, len(t.Shards)), CleanedTo: make([]int64, len(t.Shards))}
 	for _, s := range p.Shards {
-		for n := range starts {
+		for n := range t.Shards {
 			if v, served := s.State.View(partition.Key{Topic: t.ID, Partition: int32(n)}); served {
-				starts[n] = max(starts[n], v.LogStart)
+				log.Starts[n] = max(log.Starts[n], v.LogStart)
+				log.CleanedTo[n] = max(log.CleanedTo[n], v.CleanedTo)
 			}
 		}
 	}
-	return starts
+	return log
 }
 
 func hasAllRecords(p *Plan, t *metadata.Topic) bool {
-	return !slices.ContainsFunc(logStarts(p, t), func(start int64) bool { return start > 0 })
+	return !slices.ContainsFunc(restoredLog(p, t).Starts, func(start int64) bool { return start > 0 })
 }
 
 // lostChangelog tells that a copy has had a table with every value of each key, and the topic has only the last ones.

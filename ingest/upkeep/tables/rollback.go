@@ -280,13 +280,10 @@ func (r *rollback) end(o *offsets, p int) int64 {
 		}
 	}
 
-	switch {
-	case len(ends) > 0:
+	if len(ends) > 0 {
 		return slices.Min(ends)
-	case r.kind.Mode == "":
-		return max(r.logStarts[p], r.cleanedTo[p])
 	}
-	return r.logStarts[p]
+	return r.wholeFrom(p)
 }
 
 // choose returns the newest snapshot that fits the restore, or else the oldest one from which the topic leads on.
@@ -324,13 +321,33 @@ func (r *rollback) choose(ctx context.Context) (*past, error) {
 
 // leavesGap tells that the topic no longer has records which the newest snapshot has, and another lacks.
 func (r *rollback) leavesGap(p, newest *past) bool {
-	for partition, start := range r.logStarts {
+	for partition := range r.logStarts {
+		from := r.wholeFrom(partition)
+		if r.mayReadAgain() {
+			from = r.cleanedTo[partition] // Compaction may have removed tombstones.
+		}
+
 		needed := max(p.next(partition), r.deletedBefore(&p.offsets, partition), r.deletedSince[int32(partition)])
-		if needed < min(start, newest.next(partition)) {
+		if needed < min(from, newest.next(partition)) {
 			return true
 		}
 	}
 	return false
+}
+
+// mayReadAgain tells that the topic has every row of an upsert table. To read them all is worth it only
+// after a restore to a time: a copy's last snapshot before that may be days older.
+func (r *rollback) mayReadAgain() bool {
+	toTime := slices.ContainsFunc(r.restores, func(restored *Restored) bool { return restored.To != 0 })
+	return toTime && r.kind.Mode == settings.ModeUpsert && slices.Max(r.logStarts) == 0
+}
+
+// wholeFrom is the offset from which the topic has all records that the table needs of a partition. A changelog also needs those that compaction removes.
+func (r *rollback) wholeFrom(p int) int64 {
+	if r.kind.Mode == "" {
+		return max(r.logStarts[p], r.cleanedTo[p])
+	}
+	return r.logStarts[p]
 }
 
 // fits tells that a snapshot is not later than the restore's time. In an upsert table it must also

@@ -11,21 +11,35 @@ import (
 )
 
 // ErrNoSnapshot means that a table cannot go back as far as a restore does.
-var ErrNoSnapshot = errors.New("the store has no snapshot of it from before the records that do not return")
+var ErrNoSnapshot = errors.New("the store has no snapshot of it")
+
+// RestoredLog says how far retention and compaction have come in each partition of a topic that a restore brings back.
+type RestoredLog struct {
+	Starts, CleanedTo []int64
+}
 
 // CheckRollback makes the choice of a snapshot that the brokers will make after a restore, and writes nothing.
-// It returns the damage that would stop them, or ErrNoSnapshot if keys can be lost.
-func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Restored, logStarts []int64) error {
-	r, chosen, err := planRollback(ctx, b, t, planned, logStarts)
-	if err != nil || chosen == nil || r.kind.Mode == "" {
+// It returns the damage that would stop them, or ErrNoSnapshot if rows can be lost, or ErrNoTable if the table would begin anew.
+func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Restored, log RestoredLog) error {
+	r, chosen, err := planRollback(ctx, b, t, planned, log)
+	if err != nil || r == nil {
 		return err
+	}
+
+	if planned.To != 0 {
+		if err := r.checkRowsReturn(t, chosen, planned.To); err != nil {
+			return err
+		}
+	}
+	if chosen == nil || r.kind.Mode == "" {
+		return nil
 	}
 	return r.checkKeysReturn(&chosen.offsets)
 }
 
 // ReadRollback reads the files of the snapshot that CheckRollback chooses. With deletions it also reads those that the table remembered then.
-func ReadRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Restored, logStarts []int64, deletions bool) error {
-	r, chosen, err := planRollback(ctx, b, t, planned, logStarts)
+func ReadRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Restored, log RestoredLog, deletions bool) error {
+	r, chosen, err := planRollback(ctx, b, t, planned, log)
 	if err != nil || chosen == nil {
 		return err
 	}
@@ -43,17 +57,16 @@ func ReadRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Rest
 	return nil
 }
 
-// planRollback returns no snapshot if the table does not go back.
-func planRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Restored, logStarts []int64) (*rollback, *past, error) {
+// planRollback returns nil if the table does not go back.
+func planRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Restored, log RestoredLog) (*rollback, *past, error) {
 	newest, err := b.Load(ctx, t)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	// The usual case costs no further request.
-	isLater := planned.To != 0 && newest.Current().AtMilli > planned.To
 	goesBack := newest.Mode != "" && !isWithin(newest.Next, planned.Ends)
-	if newest.Restore == planned.From && !isLater && !goesBack {
+	if newest.Restore == planned.From && planned.To == 0 && !goesBack {
 		return nil, nil, nil
 	}
 
@@ -61,8 +74,12 @@ func planRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Rest
 		w:      &writer{Bucket: b, restore: planned.From},
 		prefix: b.Prefix(t), kind: kindOf(settings.TableOf(t.Config)),
 		restores: []*Restored{&planned}, deletions: planned.Deletions,
-		logStarts: logStarts, cleanedTo: make([]int64, len(logStarts)),
+		logStarts: log.Starts,
 	}
+	for _, offset := range log.CleanedTo {
+		r.cleanedTo = append(r.cleanedTo, (&Bounds{CleanedTo: offset}).cleanedTo())
+	}
+
 	if err := r.list(ctx); err != nil {
 		return nil, nil, err
 	}
@@ -89,7 +106,39 @@ func (r *rollback) checkKeysReturn(o *offsets) error {
 	for p, logStart := range r.logStarts[:min(len(r.logStarts), len(o.Next))] {
 		start := max(o.Start[p], r.deletedBefore(o, p))
 		if o.Next[p] > r.end(o, p) && start < logStart {
-			return fmt.Errorf("%w. A key that those have changed in partition %d is lost if its value before lies below offset %d", ErrNoSnapshot, p, logStart)
+			return fmt.Errorf("%w from before the records that do not return. A key that those have changed in partition %d is lost if its value before lies below offset %d", ErrNoSnapshot, p, logStart)
+		}
+	}
+	return nil
+}
+
+// checkRowsReturn fails if a snapshot and the topic together may lack rows that the table had at a time. A copy has
+// only the snapshots that its copier has met, and a table that is switched off loses all.
+func (r *rollback) checkRowsReturn(t *metadata.Topic, chosen *past, unixMilli int64) error {
+	if chosen == nil {
+		return ErrNoTable
+	}
+
+	isLater := chosen.snapshot.AtMilli > unixMilli
+	beganLater := isLater && chosen.Since > unixMilli
+	removedRows := isLater && len(chosen.version.erasure.Removals) > 0
+	left := r.offsetsLeft(t, &chosen.offsets)
+
+	for p, logStart := range r.logStarts {
+		wholeFrom := r.wholeFrom(p)
+		if r.kind.Mode == settings.ModeDebezium { // It needs each change too.
+			wholeFrom = max(logStart, r.cleanedTo[p])
+		}
+
+		topicLacks := wholeFrom > r.deletedBefore(&chosen.offsets, p)
+		keepsRows := left.next(p) > logStart
+
+		if topicLacks && chosen.next(p) < wholeFrom {
+			return fmt.Errorf("%w from that time. An earlier one ends at offset %d of partition %d, and the topic has all records only from %d on",
+				ErrNoSnapshot, chosen.next(p), p, wholeFrom)
+		}
+		if topicLacks && beganLater || removedRows && (topicLacks || keepsRows) {
+			return fmt.Errorf("%w from that time. It goes on from a later one, without the rows that were removed until then", ErrNoSnapshot)
 		}
 	}
 	return nil

@@ -1,8 +1,16 @@
 package tables
 
 import (
+	"bytes"
 	"errors"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
+	"time"
+
+	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
 )
 
 func TestARestoreForeseesThatAnUpsertTableLosesKeys(t *testing.T) {
@@ -20,9 +28,133 @@ func TestARestoreForeseesThatAnUpsertTableLosesKeys(t *testing.T) {
 		"the topic has the replaced value":     {logStart: 0, end: 1},
 		"neither a snapshot nor the topic has": {logStart: 1, end: 1, want: ErrNoSnapshot},
 	} {
-		err := p.CheckRollback(t.Context(), p.topic, Restored{Ends: []int64{c.end}}, []int64{c.logStart})
+		err := p.CheckRollback(t.Context(), p.topic, Restored{Ends: []int64{c.end}}, RestoredLog{[]int64{c.logStart}, []int64{0}})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: expected %v, found %v", name, c.want, err)
 		}
 	}
+}
+
+// newChangelog is a table that keeps each record of an empty topic for ever.
+func newChangelog(t *testing.T) *people {
+	p := newPeople(t, time.Hour)
+	*p.log = *newLog(1)
+	p.restoreWindow = time.Hour
+	p.topic.Config[settings.TableRetention] = "-1"
+	return p
+}
+
+// backup is what a copier takes of the table now.
+func (p *people) backup() *Backup {
+	backup, err := p.Backup(p.Context(), p.Prefix(p.topic), 0)
+	must(p, err)
+	return backup
+}
+
+// becomeCopy leaves the store with the metadata files that a copier writes for some versions.
+func (p *people) becomeCopy(versions ...*Backup) {
+	_, err := p.deleteWhere(p.Context(), p.Prefix(p.topic), func(name string) bool { return strings.HasPrefix(name, "metadata/v") })
+	must(p, err)
+	must(p, forgetExistence(p.Context(), p.Bucket, p.Prefix(p.topic)))
+
+	for _, version := range versions {
+		must(p, version.Commit(func(key string, body []byte, _ bool) error {
+			return p.store.Put(p.Context(), key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+		}))
+	}
+}
+
+func TestARestoreToATimeForeseesThatATableLacksRows(t *testing.T) {
+	keep := func(*people) {}
+	trim := func(p *people) { p.deleteRecords(2) }
+	expire := func(p *people) { p.topic.Config[settings.TableRetention] = "1000" }
+	switchOff := func(p *people) {
+		must(p, p.drop(p.Context(), p.Prefix(p.topic)))
+		p.log.start[0], p.progress = 2, progress{}
+	}
+	changeMode := func(p *people) {
+		switchOff(p)
+		p.topic.Config[settings.TableMode] = settings.ModeUpsert
+	}
+
+	const earlier, later = 0, 1
+	for name, c := range map[string]struct {
+		// afterwards is what happens after the restore's time. copied are the versions that a copy has, or nil for the cluster's store.
+		afterwards          func(*people)
+		copied              []int
+		logStart, cleanedTo int64
+		want                error
+	}{
+		"the store has the snapshot from before a trim":       {afterwards: trim, logStart: 2},
+		"a later snapshot has all rows":                       {afterwards: keep, copied: []int{later}, logStart: 2},
+		"a later snapshot is trimmed":                         {afterwards: trim, copied: []int{later}, logStart: 2, want: ErrNoSnapshot},
+		"the topic has what was trimmed":                      {afterwards: trim, copied: []int{later}},
+		"rows of a later snapshot have expired":               {afterwards: expire, copied: []int{later}, want: ErrNoSnapshot},
+		"the topic leads on from an earlier snapshot":         {afterwards: trim, copied: []int{earlier, later}, logStart: 1},
+		"retention has passed the only snapshot":              {afterwards: keep, copied: []int{earlier}, logStart: 2, want: ErrNoSnapshot},
+		"compaction has passed the only snapshot":             {afterwards: keep, copied: []int{earlier}, cleanedTo: 2, want: ErrNoSnapshot},
+		"the table has begun again":                           {afterwards: switchOff, logStart: 2, want: ErrNoSnapshot},
+		"the table has begun again, and the topic has it all": {afterwards: switchOff},
+		"the table has begun again in another mode":           {afterwards: changeMode, logStart: 2, want: ErrNoTable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newChangelog(t)
+			p.commitRecord("ann", "first")
+			versions := []*Backup{p.backup()}
+			p.commitRecord("ann", "second")
+
+			topic, planned := *p.topic, Restored{To: p.clock.UnixMilli(), Ends: []int64{2}}
+			topic.Config = maps.Clone(topic.Config)
+
+			p.live(time.Minute)
+			c.afterwards(p)
+			p.commitRecord("bob", "third")
+			versions = append(versions, p.backup())
+
+			if c.copied != nil {
+				p.becomeCopy(versions[c.copied[0] : 1+slices.Max(c.copied)]...)
+			}
+
+			err := p.CheckRollback(t.Context(), &topic, planned, RestoredLog{[]int64{c.logStart}, []int64{c.cleanedTo}})
+			if !errors.Is(err, c.want) {
+				t.Errorf("expected %v, found %v", c.want, err)
+			}
+		})
+	}
+}
+
+func TestAChangelogDoesNotGoBackToASnapshotThatCompactionHasPassed(t *testing.T) {
+	p := newChangelog(t)
+	p.commitRecord("ann", "first")
+	earlier := p.backup()
+
+	p.commitRecord("ann", "second")
+	p.commitRecord("ann", "third")
+	at := p.clock
+
+	p.live(time.Minute)
+	p.commitRecord("bob", "lost")
+	p.becomeCopy(earlier, p.backup())
+
+	p.restoreTo(at, 0, 3)
+	p.log.batches[0], p.log.cleaned[0] = p.log.batches[0][2:], 3
+	p.expectValues("after the restore", "first second third")
+}
+
+func TestAnUpsertTableDoesNotGoBackBehindATombstoneThatIsGone(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "deleted")
+	earlier := p.backup()
+
+	p.log.put(0, p.clock.UnixMilli(), []byte("ann"), nil)
+	p.commitRecord("bob", "kept")
+	at := p.clock
+
+	p.live(time.Minute)
+	p.commitRecord("bob", "lost")
+	p.becomeCopy(earlier, p.backup())
+
+	p.restoreTo(at, 0, 3)
+	p.log.batches[0], p.log.cleaned[0] = p.log.batches[0][2:], 3
+	p.expectValues("after the restore", "kept")
 }
