@@ -193,3 +193,32 @@ func TestOnlyOneOfTwoCopiesIsPromotedAsPlanned(t *testing.T) {
 		}
 	})
 }
+
+func TestVerifyDoesNotMissTheVersionsThatACopierSweepsMeanwhile(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createUpserts()
+		copier := s.copier(restore.CopyOptions{Keep: time.Minute})
+		copyRows := func() {
+			for range 3 {
+				s.sleep(40 * time.Second)
+				s.addRows(p)
+				_, err := copier.Round(s.ctx)
+				s.must(err)
+			}
+		}
+		copyRows()
+		newest := newestMetadata(s.to)
+
+		goOn := sync.OnceFunc(copyRows)
+		slow := intercepted{Store: s.to.Store, head: func(key string) {
+			if format.LayoutOf(key).Folder == format.KindSnapshot.Folder() {
+				goOn()
+			}
+		}}
+
+		found, said := s.verify(s.bucket.Store, slow)
+		if found != (verified{}) || slices.Contains(s.to.Keys(), newest) {
+			s.failf("expected no repair after %s has expired, found %+v: %v", newest, found, said.lines)
+		}
+	})
+}

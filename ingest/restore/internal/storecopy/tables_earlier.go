@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,6 +62,13 @@ func (v *verifier) mendEarlierVersions(ctx context.Context, newest *tables.Backu
 	if point.RecentMilli == 0 { // A copier of 0.3.0 does not copy them.
 		return nil
 	}
+
+	// A copier may have gone on since the audit began, and has swept what its newest point does not need.
+	state, err := ReadState(ctx, v.o.To, v.cluster)
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
+	}
+	point = cmp.Or(state.Newest(), point)
 
 	earlier, copied, err := v.earlierVersions(ctx, newest, tables.Lookback{Since: point.CheckpointAt.UnixMilli() - point.RecentMilli, Restore: restore})
 	if err != nil || len(copied) == 0 {
