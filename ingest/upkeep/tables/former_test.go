@@ -1,6 +1,8 @@
 package tables
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -99,7 +101,12 @@ func TestPlainJSONKeepsItsColumns(t *testing.T) {
 			[]string{`"n":1,"o":{"z":1,"a_b":null}`, `"o":{"a-b":2}`, `"o":{"a_b":3}`, `"n":0.5`},
 			[]string{"n=1 n__2=1 o.z=1", "o.a_b=2", "o.a_b__2=3", "n__2=0.5"},
 		},
-		"only nulls": {[]string{`"id":1,"o":{"p":{"n":null}}`, `"o":{"p":{"n":2}}`}, []string{"id=1", "o.p.n=2"}},
+		"a name like a further column's": {
+			[]string{`"n":1`, `"n":0.5`, `"n__2":7`},
+			[]string{"n=1 n__2=1", "n__2=0.5", "n__2__2=7"},
+		},
+		"an empty name": {[]string{`"":1`, `"_":2`}, []string{"_=1", "___2=2"}},
+		"only nulls":    {[]string{`"id":1,"o":{"p":{"n":null}}`, `"o":{"p":{"n":2}}`}, []string{"id=1", "o.p.n=2"}},
 	} {
 		it := newInferredTable(t)
 		for _, r := range c.records {
@@ -113,6 +120,38 @@ func TestPlainJSONKeepsItsColumns(t *testing.T) {
 		}
 		if found := it.writtenAgain().cells(); !slices.Equal(found, c.want) {
 			t.Errorf("%s, written again: expected the rows %q, found %q", name, c.want, found)
+		}
+	}
+}
+
+func TestSimilarNamesKeepTheirColumnsWhenWrittenAgain(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("x", 128)
+	families := [][]string{
+		{"a_b", "a-b", "A_b", "a.b", "a_b__2", "A_b__2", "a_b__3", "a-b__2", "a_b__2__2"},
+		{"", "_", "$", "___2", "_pos", "_pos__2", "_POS"},
+		{long, long + "y", long + "__2"},
+	}
+
+	for seed := range uint64(30) {
+		rng, names := rand.New(rand.NewPCG(seed, 1)), families[seed%3]
+		it := newInferredTable(t)
+		for version := range 4 {
+			var fields []string
+			for _, at := range rng.Perm(len(names))[:1+rng.IntN(2)] {
+				n := fmt.Sprint(10*(version+1) + at)
+				values := []string{n, n, n + ".5", "null", `{"v":` + n + "}"}
+				fields = append(fields, fmt.Sprintf("%q:%s", names[at], values[rng.IntN(len(values))]))
+			}
+
+			it.add(fmt.Sprintf(`{"at":"2026-03-01T10:00:00.123456789Z",%[1]s,"o":{"z":"",%[1]s}}`, strings.Join(fields, ",")))
+			if rng.IntN(4) > 0 { // A table may also pass a version over.
+				it.cells()
+			}
+		}
+
+		if want, found := it.cells(), it.writtenAgain().cells(); !slices.Equal(found, want) {
+			t.Errorf("seed %d, the records %s: expected the rows %q, found %q", seed, it.records, want, found)
 		}
 	}
 }

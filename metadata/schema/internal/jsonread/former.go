@@ -2,6 +2,8 @@ package jsonread
 
 import (
 	"cmp"
+	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -105,12 +107,15 @@ func merged(have, next columns.Type) columns.Type {
 		if at := firstSharing(have, positions[f.Name], f.Type); at >= 0 {
 			have.Fields[at].Type = merged(have.Fields[at].Type, f.Type)
 		} else {
-			f.Yields = f.Yields || taken[f.Name]
+			f.Yields = f.Yields || taken[f.Name] || taken[numberSuffix.ReplaceAllString(f.Name, "")]
 			have.Fields = append(have.Fields, f)
 		}
 	}
 	return have
 }
+
+// numberSuffix matches what a table appends to a name that is taken. An earlier field may have a column with such a name.
+var numberSuffix = regexp.MustCompile(`__\d+$`)
 
 // columnNames returns the names that a table gives to some fields first, such as user_id to user-id.
 func columnNames(t columns.Type) map[string]bool {
@@ -121,7 +126,7 @@ func columnNames(t columns.Type) map[string]bool {
 				return r
 			}
 			return '_'
-		}, f.Name)] = true
+		}, fmt.Sprintf("%.128s", cmp.Or(f.Name, "_")))] = true
 	}
 	return names
 }
