@@ -101,6 +101,9 @@ func (s *schemaStack) appliesAndWidens() {
 	if r := s.inference("clicks --apply --subject clicks-table"); !r.Applied || r.Version != 1 || !strings.Contains(r.Schema, `"on"`) {
 		s.t.Errorf("expected a new subject with all fields of the former one, found %+v", r)
 	}
+
+	s.kafkaCommand(`{"extra":"yes","EXTRA":1}`, "produce clicks")
+	s.expectInfer("clicks", "extra goes from boolean to JSON text", `name__2 may have the values of the field "EXTRA"`)
 }
 
 func (s *schemaStack) hasNothingToInferFrom() {

@@ -232,14 +232,19 @@ func TestWidening(t *testing.T) {
 		{`{"a":{"x":1}}`, `{"a":` + uuids + `}`, "{a: {x: long, additional_properties: map<long>}}", "[{a.*  integer 9}]", "[]"},
 		{`{"userId":1}`, `{"userID":2}`, "{userId: long, userID: long}", "[{userID  integer 1}]", "[]"},
 
-		{`{"a":1}`, `{"a":0.5}`, "{a: double}", "[{a integer number 1}]", "[{a long double}]"},
-		{`{"a":1}`, `{"a":18446744073709551615}`, "{a: decimal}", "[{a integer integer (decimal) 1}]", "[{a long decimal}]"},
-		{`{"a":18446744073709551615}`, `{"a":0.5}`, "{a: JSON}", "[{a integer (decimal) number 1}]", "[{a decimal JSON text}]"},
-		{`{"a":"2024-02-29"}`, `{"a":"soon"}`, "{a: string}", "[{a string (date) string 1}]", "[{a date string}]"},
-		{`{"a":"2024-02-29"}`, `{"a":"2024-02-29T10:00:00Z"}`, "{a: string}", "[{a string (date) string (date-time) 1}]", "[{a date string}]"},
-		{`{"a":"x"}`, `{"a":1}`, "{a: JSON}", "[{a string integer 1}]", "[{a string JSON text}]"},
-		{`{"a":[{"b":1}]}`, `{"a":[{"b":true}]}`, "{a: [{b: JSON}]}", "[{a[].b integer boolean 1}]", "[{a[].b long JSON text}]"},
-		{`{"a":[1]}`, `{"a":[0.5]}`, "{a: [double]}", "[{a[] integer number 1}]", "[{a list of long list of double}]"},
+		{`{"a":1}`, `{"a":0.5}`, "{a: double}", "[{a integer number 1}]", "[{a long double }]"},
+		{`{"a":1}`, `{"a":18446744073709551615}`, "{a: decimal}", "[{a integer integer (decimal) 1}]", "[{a long decimal }]"},
+		{`{"a":18446744073709551615}`, `{"a":0.5}`, "{a: JSON}", "[{a integer (decimal) number 1}]", "[{a decimal JSON text }]"},
+		{`{"a":"2024-02-29"}`, `{"a":"soon"}`, "{a: string}", "[{a string (date) string 1}]", "[{a date string }]"},
+		{`{"a":"2024-02-29"}`, `{"a":"2024-02-29T10:00:00Z"}`, "{a: string}", "[{a string (date) string (date-time) 1}]", "[{a date string }]"},
+		{`{"a":"x"}`, `{"a":1}`, "{a: JSON}", "[{a string integer 1}]", "[{a string JSON text }]"},
+		{`{"a":[{"b":1}]}`, `{"a":[{"b":true}]}`, "{a: [{b: JSON}]}", "[{a[].b integer boolean 1}]", "[{a[].b long JSON text }]"},
+		{`{"a":[1]}`, `{"a":[0.5]}`, "{a: [double]}", "[{a[] integer number 1}]", "[{a list of long list of double }]"},
+
+		// The column a__2 is another field's.
+		{`{"a":1,"A":2}`, `{"a":0.5}`, "{A: long, a: double}", "[{a integer number 1}]", "[{a long double A}]"},
+		{`{"a":1}`, `{"a":0.5,"a__2":3}`, "{a: double, a__2: long}", "[{a integer number 1} {a__2  integer 1}]", "[{a long double a__2}]"},
+		{`{"a":{"b":1},"A":2}`, `{"a":{"b":0.5}}`, "{A: long, a: {b: double}}", "[{a.b integer number 1}]", "[{a.b long double }]"},
 	} {
 		first := mustInfer(t, "", c.first)
 		later := mustInfer(t, first.Schema, c.later)

@@ -139,7 +139,7 @@ func (p *Plan) report() {
 		r.Remarks = append(r.Remarks, FieldRemark{Field: "value", Remark: "gets a column that ends with __2, since the column value has the older records' text"})
 	}
 	for _, c := range found.Retyped {
-		p.reportRetyped(c.Field, c.From, c.To)
+		p.reportRetyped(c.Field, c.From, c.To, c.Rival)
 	}
 
 	if r.Sample.WithSchema > 0 && p.o.Subject != "" {
@@ -147,7 +147,7 @@ func (p *Plan) report() {
 	}
 }
 
-func (p *Plan) reportRetyped(field, from, to string) {
+func (p *Plan) reportRetyped(field, from, to, rival string) {
 	effect := "Its column keeps the values that it has, and gets all newer ones that fit it. A further column, whose name ends with __2 or the next number, " +
 		"gets every newer value. Query coalesce(name, name__2, ...) over all its columns, each cast to text if one is."
 	if strings.HasSuffix(from, string(columns.Struct)) {
@@ -156,6 +156,9 @@ func (p *Plan) reportRetyped(field, from, to string) {
 	}
 	if p.olderColumns {
 		effect = "Newer values go into a further column whose name ends with __2 or the next number. Query both."
+	}
+	if rival != "" {
+		effect += fmt.Sprintf(" But name__2 may have the values of the field %q, whose columns are named alike: take the column that this change adds in `thermocline table describe`.", rival)
 	}
 
 	if p.table.Mode == settings.ModeDebezium && p.found.Envelopes {

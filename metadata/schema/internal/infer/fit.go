@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"regexp"
 	"slices"
 
 	"thermocline/metadata/schema/columns"
@@ -57,6 +58,8 @@ type Retyped struct {
 	Field string
 	// From and To are types of columns.
 	From, To string
+	// Rival is another field of its object whose columns are named like its own, or empty.
+	Rival string
 }
 
 func retypedColumns(before, after columns.Type) []Retyped {
@@ -85,11 +88,34 @@ func retypedWithin(before, after columns.Type, p place) (all []Retyped) {
 	}
 
 	for _, f := range before.Fields {
-		if at := slices.IndexFunc(after.Fields, func(g columns.Field) bool { return g.Name == f.Name }); at >= 0 {
-			all = append(all, retyped(f.Type, after.Fields[at].Type, p.below(f.Name, nil))...)
+		at := slices.IndexFunc(after.Fields, func(g columns.Field) bool { return g.Name == f.Name })
+		if at < 0 {
+			continue
 		}
+
+		now := after.Fields[at].Type
+		changes := retyped(f.Type, now, p.below(f.Name, nil))
+		if !sharesColumn(f.Type, now) {
+			changes[0].Rival = rivalOf(f.Name, after.Fields)
+		}
+		all = append(all, changes...)
 	}
 	return all
+}
+
+// columnNumber matches what a table appends to a name that is taken.
+var columnNumber = regexp.MustCompile(`__\d+$`)
+
+// rivalOf returns another field whose column may be called name__2 or so, or else the empty name.
+func rivalOf(name string, fields []columns.Field) string {
+	key := columnKey(name)
+	for _, f := range fields {
+		other := columnKey(f.Name)
+		if f.Name != name && (other == key || columnNumber.ReplaceAllString(other, "") == key) {
+			return f.Name
+		}
+	}
+	return ""
 }
 
 // sharesColumn is a table's rule, for the types that JSON has. The fields of a struct change each by itself.
