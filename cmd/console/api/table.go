@@ -34,7 +34,7 @@ type Table struct {
 	// Snapshots counts those that queries can go back to, the oldest from OldestSnapshot on.
 	Snapshots      int   `json:"snapshots"`
 	OldestSnapshot int64 `json:"oldest_snapshot_ms,omitempty"`
-	// State is only in a list: current, behind, creating, rewriting, failing, unreadable, or unknown if its broker did not respond.
+	// State is only in a list: current, behind, creating, rewriting, failing, unreadable, or unknown if its broker did not respond or is taking it over.
 	State string `json:"state,omitempty"`
 	// BehindSeconds is only in a list. It is for how long the oldest record that it lacks has been in the topic, at least.
 	BehindSeconds *float64 `json:"behind_seconds,omitempty"`

@@ -25,6 +25,8 @@ func (t *Table) addState(byTopic map[string]survey.TableWork, mayWatch bool) {
 		t.State = "unknown"
 	case work.Rewriting:
 		t.State = "rewriting"
+	case work.TakingOver:
+		t.State = "unknown"
 	default:
 		t.State = "current"
 	}

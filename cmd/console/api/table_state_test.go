@@ -9,7 +9,7 @@ import (
 func TestStatesOfTables(t *testing.T) {
 	work := map[string]survey.TableWork{
 		"current":   {Behind: 900},
-		"behind":    {Behind: 40, Late: true, Rewriting: true},
+		"behind":    {Behind: 40, Late: true, TakingOver: true, Rewriting: true},
 		"rewriting": {Rewriting: true},
 		"failing":   {Behind: 900, Failure: "PUT s3://bucket: access denied"},
 	}
@@ -28,5 +28,11 @@ func TestStatesOfTables(t *testing.T) {
 		if table.Failure != work[table.Topic].Failure {
 			t.Errorf("whoever may describe the cluster gets the error's text, but found %+v", table)
 		}
+	}
+
+	moved := Table{Topic: "moved", Location: "there"}
+	moved.addState(map[string]survey.TableWork{"moved": {Behind: 1, TakingOver: true}}, false)
+	if moved.State != "unknown" {
+		t.Errorf("expected that a new writer does not vouch for a table, found %+v", moved)
 	}
 }

@@ -8,6 +8,8 @@ type TableWork struct {
 	Behind float64 `json:"behind_seconds,omitempty"`
 	// Late is set if that is long enough for status to warn.
 	Late bool `json:"late,omitempty"`
+	// TakingOver is set while a new writer cannot tell how far behind it is.
+	TakingOver bool `json:"taking_over,omitempty"`
 	// Failure is set if its last updates have failed.
 	Failure string `json:"failure,omitempty"`
 	// Rewriting is set while some of its files are still to be written again.
@@ -18,7 +20,7 @@ var askTableWork = newQuestion("table work", quick, func(s *Station, _ context.C
 	byTopic := map[string]TableWork{}
 	writer := s.o.Upkeep.Tables
 	for _, t := range writer.Status() {
-		work := TableWork{Behind: t.Behind.Seconds(), Late: writer.IsLate(&t), Rewriting: t.IsRewritten()}
+		work := TableWork{Behind: t.Behind.Seconds(), Late: writer.IsLate(&t), TakingOver: t.TakingOver, Rewriting: t.IsRewritten()}
 		if t.Err != nil {
 			work.Failure = t.Err.Error()
 		}

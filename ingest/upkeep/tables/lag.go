@@ -10,7 +10,11 @@ const maxMarks = 8
 
 // lag measures for how long the oldest record that a table lacks has been in the topic, at least.
 // Records' own timestamps would not tell: they may be anything.
-type lag struct{ marks []mark }
+type lag struct {
+	marks []mark
+	// measured is false while the table may lack records from before the first mark, whose age only its former writer knew.
+	measured bool
+}
 
 // mark is the partitions' ends at some time.
 type mark struct {
@@ -41,6 +45,7 @@ func (l *lag) note(now time.Time, bounds []*Bounds) {
 
 // settle forgets the marks that the table has reached.
 func (l *lag) settle(next []int64) {
+	before := len(l.marks)
 	l.marks = slices.DeleteFunc(l.marks, func(m mark) bool {
 		for p, end := range m.ends {
 			if p >= len(next) || next[p] < end {
@@ -49,6 +54,8 @@ func (l *lag) settle(next []int64) {
 		}
 		return true
 	})
+
+	l.measured = l.measured || len(l.marks) < before
 }
 
 // since is when the table fell behind, or the zero time.

@@ -181,6 +181,9 @@ func (w *writer) maintain(ctx context.Context, t *metadata.Topic, p *progress) (
 		return commitEvery, err
 	}
 
+	if c.known == 0 { // A new table has had no former writer.
+		p.lag.measured = true
+	}
 	if c.table.Version <= p.recordedVersion { // It goes on after a loss.
 		p.recordedVersion = 0
 	}

@@ -16,6 +16,7 @@ type report struct {
 	// waitingSince is when the oldest removal was noticed whose records it may still have, or zero.
 	waitingSince time.Time
 	holdsErased  bool
+	lagMeasured  bool
 }
 
 // report returns nil while the table has not been read.
@@ -27,6 +28,7 @@ func (p *progress) report(t *metadata.Topic) *report {
 		summary:      p.summary,
 		waitingSince: p.waitingSince(t),
 		holdsErased:  p.erasure.Held != 0 && p.erasure.policy(t) == undecided,
+		lagMeasured:  p.lag.measured,
 	}
 }
 
@@ -35,6 +37,8 @@ type Status struct {
 	Topic *metadata.Topic
 	// Behind is for how long the oldest record that it lacks has been in the topic, at least.
 	Behind time.Duration
+	// TakingOver tells that it still lacks records from before this broker became its writer, so Behind may be far too low.
+	TakingOver bool
 	// Err is set if the last two updates have failed.
 	Err error
 	// Bytes is the table's size, and OutdatedBytes the part that is still to be written again.
@@ -58,7 +62,7 @@ func (t *Tables) Status() (all []Status) {
 	defer t.mu.Unlock()
 
 	for _, one := range t.tables {
-		s := Status{Topic: one.topic}
+		s := Status{Topic: one.topic, TakingOver: one.report == nil || !one.report.lagMeasured}
 		if one.again {
 			s.Err = one.err
 		}

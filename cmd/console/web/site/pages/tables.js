@@ -11,7 +11,7 @@ const LEVELS = { current: 'ok', creating: 'notice', rewriting: 'notice', behind:
 
 function explanation(t) {
   if (t.state === 'behind') return `by ${span(t.behind_seconds)}`;
-  if (t.state === 'unknown') return 'Its broker did not respond.';
+  if (t.state === 'unknown') return 'Its broker did not respond, or has just taken it over.';
   return t.problem ?? t.failure;
 }
 
