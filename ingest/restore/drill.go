@@ -48,7 +48,7 @@ func (p *Plan) ReadRollbacks(ctx context.Context, store object.Store) (problems 
 			return nil
 		}
 
-		err := tables.ReadRollback(ctx, bucket, t, notes[t], restoredLog(p, t), hasDeletions)
+		err := bucket.ReadRollback(ctx, t, notes[t], restoredLog(p, t), hasDeletions)
 		if tables.Damaged(err) {
 			problems[i] = fmt.Sprintf("the table of %s goes back to a version that is not whole: %v", t.Name, err)
 		} else if !errors.Is(err, tables.ErrNoTable) {

@@ -92,7 +92,7 @@ func (b Bucket) Recorded(ctx context.Context, prefix string, version int64) (*Ba
 }
 
 // BackupAt returns one version of a table, or nil if the store no longer has it.
-func BackupAt(ctx context.Context, b Bucket, prefix string, version int64) (*Backup, error) {
+func (b Bucket) BackupAt(ctx context.Context, prefix string, version int64) (*Backup, error) {
 	file, err := b.Store.Head(ctx, prefix+metadataName(version))
 
 	var v *Version
@@ -112,7 +112,7 @@ func BackupAt(ctx context.Context, b Bucket, prefix string, version int64) (*Bac
 }
 
 // VersionAt returns the number of a table's newest version at a time, in Unix milliseconds, or 0. The store may no longer have it.
-func VersionAt(ctx context.Context, b Bucket, prefix string, unixMilli int64) (int64, error) {
+func (b Bucket) VersionAt(ctx context.Context, prefix string, unixMilli int64) (int64, error) {
 	all, err := b.backups(ctx, prefix)
 	if err != nil || len(all.files) == 0 {
 		return 0, err

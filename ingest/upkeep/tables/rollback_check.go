@@ -38,7 +38,7 @@ func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Re
 }
 
 // ReadRollback reads the files of the snapshot that CheckRollback chooses. With deletions it also reads those that the table remembered then.
-func ReadRollback(ctx context.Context, b Bucket, t *metadata.Topic, planned Restored, log RestoredLog, deletions bool) error {
+func (b Bucket) ReadRollback(ctx context.Context, t *metadata.Topic, planned Restored, log RestoredLog, deletions bool) error {
 	r, chosen, err := planRollback(ctx, b, t, planned, log)
 	if err != nil || chosen == nil {
 		return err

@@ -203,7 +203,7 @@ func (v *verifier) copyTableAgain(ctx context.Context, prefix string, damage err
 	}
 
 	// A table that is newer than the checkpoint has nothing earlier than its first version.
-	backup, err := tables.BackupAt(ctx, source, prefix, max(version, 1))
+	backup, err := source.BackupAt(ctx, prefix, max(version, 1))
 	switch {
 	case err != nil:
 		return fmt.Errorf("the source %s: %w", v.o.From, err)
@@ -233,7 +233,7 @@ func (v *verifier) versionToCopy(ctx context.Context, source tables.Bucket, pref
 	if version := point.Tables[prefix]; version > 0 {
 		return version, nil
 	}
-	return tables.VersionAt(ctx, source, prefix, point.CheckpointAt.UnixMilli())
+	return source.VersionAt(ctx, prefix, point.CheckpointAt.UnixMilli())
 }
 
 // Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
