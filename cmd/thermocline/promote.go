@@ -258,17 +258,17 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 
 // checkNoOtherSite refuses if the old store tells of another promotion, or the store that store.copy.url names was
 // promoted already. That is often the lost site's store, so one that does not respond is no obstacle.
+// With --force it looks too, since the promotion must skip that site's offsets.
 func (p *promoting) checkNoOtherSite(ctx context.Context, promotion *restore.Promotion) error {
-	if p.force {
-		return nil
-	}
-
 	err := promotion.CheckNoOtherSite(ctx)
 	if err == nil {
-		err = p.askCopy(ctx, promotion.Copy)
+		err = p.askCopy(ctx, promotion.CheckNotPromoted)
 	}
 
 	if errors.Is(err, restore.ErrReplaced) {
+		if p.force {
+			return nil
+		}
 		return fmt.Errorf("%w. If that site is lost too, add --force, and name its store with --old-store once that is back. Nothing was changed", err)
 	}
 	if err != nil && ctx.Err() == nil {

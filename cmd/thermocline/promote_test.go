@@ -1,6 +1,10 @@
 package main
 
 import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -22,6 +26,68 @@ func TestPromoteRefusesWhatItCannotDo(t *testing.T) {
 		_, err := execute(t, "", append([]string{"promote"}, strings.Fields(args)...)...)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("promote %s: expected an error with %q, found %v", args, want, err)
+		}
+	}
+}
+
+// copyOfACluster returns a directory with the copy of a cluster that has a record.
+func copyOfACluster(t *testing.T) string {
+	dir, port := t.TempDir(), devPorts(t)
+	s := devProcess(t, dir, port, "--brokers", "1")
+	s.waitReady(t)
+
+	secret, err := os.ReadFile(filepath.Join(dir, "data", "s3-secret"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("MINIO_ACCESS_KEY", "thermocline")
+	t.Setenv("MINIO_SECRET_KEY", strings.TrimSpace(string(secret)))
+
+	b, bucket := fmt.Sprintf("127.0.0.1:%d", port), fmt.Sprintf("minio://127.0.0.1:%d/thermocline/cluster", port+4)
+	mustCLI(t, "", "topic", "create", "flights", "-p", "1", "-b", b)
+	mustCLI(t, "flight\n", "produce", "flights", "-q", "-b", b)
+	mustCLI(t, "", "topic", "roll", "flights", "--wait", "-b", b)
+	checkpointWith(t, bucket, b, "flights", "flight\n")
+
+	copied := t.TempDir()
+	mustCLI(t, "", "store", "copy", "--from", bucket, "--to", "file://"+copied)
+	s.interrupt(t)
+	return copied
+}
+
+func TestASecondSiteSkipsTheOffsetsOfTheOneThatItsFileNames(t *testing.T) {
+	const firstSkip = 50_000_000_000
+
+	copied := copyOfACluster(t)
+	anotherCopy := func() string {
+		dir := t.TempDir()
+		if err := os.CopyFS(dir, os.DirFS(copied)); err != nil {
+			t.Fatal(err)
+		}
+		return "file://" + dir
+	}
+
+	first := anotherCopy()
+	mustCLI(t, "", "promote", "--store", first, "--force", fmt.Sprint("--skip-offsets=", firstSkip))
+
+	for _, command := range []string{
+		"promote --force",
+		"promote --dry-run",
+		"restore --skip-offsets --dry-run",
+		"restore --skip-offsets --dry-run --ignore-promotion",
+	} {
+		file := filepath.Join(t.TempDir(), "broker.yaml")
+		if err := os.WriteFile(file, fmt.Appendf(nil, "store.url: %s\nstore.copy.url: %s\n", anotherCopy(), first), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		out := mustCLI(t, "", append(strings.Fields(command), "--config", file, "-o", "json")...)
+
+		var report returning
+		if err := json.Unmarshal([]byte(out), &report); err != nil {
+			t.Fatal(err)
+		}
+		if report.Skipped <= firstSkip {
+			t.Errorf("%s: expected a skip of more than %d, found %d", command, firstSkip, report.Skipped)
 		}
 	}
 }

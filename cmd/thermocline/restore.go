@@ -123,12 +123,8 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		}
 		return each("topic", r.topics, func(name string) error { return restoreTopic(cmd, &r.cluster, store, name, o.To, r.dryRun) })
 	}
-	if o.IgnorePromotion = r.ignorePromotion; !r.dryRun && !r.ignorePromotion {
-		if err := r.askCopy(ctx, store); errors.Is(err, restore.ErrReplaced) {
-			return fmt.Errorf("%w. If that site is lost too, add --ignore-promotion --skip-offsets", err)
-		} else if err != nil {
-			o.Say("It is not known whether the copy was promoted. If it was, the restored brokers refuse writes once they reach it: %v", err)
-		}
+	if err := r.heedCopy(ctx, &o); err != nil {
+		return err
 	}
 	plan, err := restore.Look(ctx, o)
 	if err != nil {
@@ -181,8 +177,31 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	return report.incomplete("is restored", fmt.Sprintf("put them back before a broker starts, delete the newest object in %s, and run this again", format.CutPrefix(plan.Cluster)))
 }
 
-// askCopy tells the store if the copy that the broker's file names has been promoted.
-func (r *restoring) askCopy(ctx context.Context, store object.Store) (err error) {
+// heedCopy tells the store if the copy that the broker's file names has been promoted. A restore that goes on
+// all the same must skip that site's offsets.
+func (r *restoring) heedCopy(ctx context.Context, o *restore.Options) error {
+	o.IgnorePromotion = r.ignorePromotion
+
+	err := r.askCopy(ctx, func(ctx context.Context, copied object.Store) error {
+		if r.dryRun || r.ignorePromotion {
+			return o.AllowForPromotionIn(ctx, copied)
+		}
+		return restore.LearnOfPromotion(ctx, o.Store, copied)
+	})
+
+	switch {
+	case errors.Is(err, restore.ErrReplaced):
+		return fmt.Errorf("%w. If that site is lost too, add --ignore-promotion --skip-offsets", err)
+	case err != nil && r.ignorePromotion:
+		o.Say("The copy does not tell how many offsets it has skipped: %v", err)
+	case err != nil:
+		o.Say("It is not known whether the copy was promoted. If it was, the restored brokers refuse writes once they reach it: %v", err)
+	}
+	return nil
+}
+
+// askCopy opens the copy that the broker's file names, if it names one.
+func (r *restoring) askCopy(ctx context.Context, ask func(context.Context, object.Store) error) (err error) {
 	if r.file == "" || r.from != "" {
 		return nil
 	}
@@ -200,7 +219,7 @@ func (r *restoring) askCopy(ctx context.Context, store object.Store) (err error)
 		return err
 	}
 	defer closing(&err, func() error { return object.Close(copied) })
-	return restore.LearnOfPromotion(ctx, store, copied)
+	return ask(ctx, copied)
 }
 
 // findCluster goes by the listeners in the broker's file, unless the cluster is named otherwise.

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,8 @@ type Promotion struct {
 	done  bool
 	// skipped is how many offsets the promoted site skips, or 0 if that is not known.
 	skipped int64
+	// sibling is the handover that CheckNotPromoted has found, or nil.
+	sibling *storecopy.Handover
 	// warned are the warnings that were given.
 	warned []string
 	// unrepaired tells that a planned promotion has found damage which the old store has too.
@@ -201,7 +204,7 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 
 // Options are those with which AfterLoss reads the copy. It warns if another one was promoted.
 func (p *Promotion) Options(ctx context.Context) Options {
-	other := p.otherPromotion(ctx)
+	other := cmp.Or(p.otherPromotion(ctx), p.sibling)
 	if other != nil {
 		p.warnOf(other)
 	}
@@ -218,7 +221,8 @@ func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Retur
 	}
 
 	// Another promotion's handover fences the old site meanwhile. It is replaced last, since a second run needs it too.
-	first := o.successor == nil
+	// That does not hold for a sibling's, which is in a third store.
+	first := o.successor == nil || o.successor == p.sibling
 	if first {
 		if err := p.Fence(ctx); err != nil {
 			return nil, nil, err

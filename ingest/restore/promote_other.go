@@ -83,6 +83,14 @@ func (p *Promotion) CheckNoOtherSite(ctx context.Context) error {
 	return fmt.Errorf("the source of %s: %w at %s, by the one with the store %s", p.Copy, ErrReplaced, other.At.UTC().Format(time.RFC3339), other.Store)
 }
 
+// CheckNotPromoted fails with ErrReplaced if a store is another copy that was promoted. AfterLoss then skips that site's offsets too.
+func (p *Promotion) CheckNotPromoted(ctx context.Context, other object.Store) (err error) {
+	if p.sibling, _, _, err = promotionIn(ctx, p.Copy, other); p.sibling == nil {
+		return err
+	}
+	return promotedCopyError(p.sibling)
+}
+
 // WarnOfOtherSite is for a promotion that has ended, and is about to take the place of the other one's handover.
 func (p *Promotion) WarnOfOtherSite(ctx context.Context) {
 	other, _ := p.otherInOld(ctx) // The fence mends or reports a handover that cannot be read.

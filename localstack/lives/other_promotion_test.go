@@ -313,3 +313,27 @@ func TestADryRunAllowsForAnotherPromotion(t *testing.T) {
 		}
 	})
 }
+
+func TestAPromotionThatAllowsForAnotherCopyStillFencesFirst(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		second, last := s.duplicate(s.to), s.plan(s.bucket.Store).Cut
+		s.promote(s.to)
+		s.must(s.refusal(last, s.bucket.Store, second.Store))
+
+		failing := faulty.New(second.Store, 1)
+		failing.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && strings.HasSuffix(op.Key, ".ends") {
+				return object.NewError("put", op.Key, object.ErrFull, nil)
+			}
+			return nil
+		})
+
+		p := s.open(failing, nil)
+		s.expect(p.CheckNotPromoted(s.ctx, s.to.Store), restore.ErrReplaced, "store.copy.url")
+		_, _, _, err := p.AfterLoss(s.ctx)
+		s.expect(err, object.ErrFull, "")
+		s.expect(s.refusal(last, s.bucket.Store, second.Store), nil, "takes no writes")
+	})
+}
