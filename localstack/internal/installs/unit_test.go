@@ -26,9 +26,11 @@ func testUnits(t *testing.T) {
 	s := &single{machine: boot(t, nil, "b1")[0]}
 	prepareMachine(t, s.machine, sharedDir)
 
+	// The cache leaves free what the log may grow to. By default that is a share of the host's volume, which may be nearly full.
 	s.shell(t, exportKeys+`
 		thermocline init /root/single --plaintext --hosts b1.example --store minio://minio.example:9000/thermocline
 		echo 'cold.disk.bytes: 1GiB' >>/root/single/brokers/b1.example/broker.yaml
+		echo 'wal.max.bytes: 1GiB' >>/root/single/brokers/b1.example/broker.yaml
 		install -m 640 -g thermocline /root/single/brokers/b1.example/* /etc/thermocline/`)
 	s.restart(t)
 
@@ -76,7 +78,7 @@ func (s *single) readUpload(t *testing.T) (fromPageCache bool) {
 	// A consumer that comes earlier gets the records from the store, and all later ones get them from memory.
 	eventually(t, "the cache on the disk has the upload", func() error {
 		if s.metric(t, written) == writtenBefore {
-			return fmt.Errorf("%s has not risen", written)
+			return fmt.Errorf("%s has not risen, and the cache has room for %.0f bytes", written, s.metric(t, "thermocline_cold_disk_limit_bytes"))
 		}
 		return nil
 	})
