@@ -113,8 +113,18 @@ func TestTheConsoleShowsNoLagWhileSkipsAreUnknown(t *testing.T) {
 		return len(g.Offsets) == 2 && g.Offsets[0].Lag == nil && g.Offsets[1].Lag != nil && len(g.Lags) == 0 && g.Incomplete
 	})
 
+	// Another topic's lag is known, and would pass for the total.
+	w.create("returns", 1)
+	w.produce("returns", 0, 0)
+	w.commit("behind", "returns", 0)
+	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Total == 1 && l.Groups[0].Records == 1 && l.Groups[0].Incomplete })
+	awaitPage(w, "/topics", func(l api.Topics) bool {
+		return l.Total == 2 && l.Topics[0].LagsIncomplete && !l.Topics[1].LagsIncomplete
+	})
+
 	objects.SetHook(nil)
-	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool { return g.Records == 2 && !g.Incomplete })
+	awaitPage(w, "/groups/behind", func(g api.GroupDetail) bool { return g.Records == 3 && !g.Incomplete })
+	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Total == 1 && l.Groups[0].Records == 3 && !l.Groups[0].Incomplete })
 }
 
 func TestTheConsoleShowsTheAgeOfTheOldestPartition(t *testing.T) {
@@ -136,4 +146,25 @@ func TestTheConsoleShowsTheAgeOfTheOldestPartition(t *testing.T) {
 		awaitPage(w, "/groups/"+group+"?limit=1", func(g api.GroupDetail) bool { return len(g.Offsets) == 1 && isOld(g.Lags) })
 		awaitPage(w, "/groups?find="+group, func(l api.Groups) bool { return l.Total == 1 && isOld(l.Groups[0].Lags) })
 	}
+}
+
+// The groups that the broker coordinated would be missing, and the topic look as if nobody read it.
+func TestTheConsoleSaysThatAStoppedBrokersLagsAreMissing(t *testing.T) {
+	t.Parallel()
+	w := watch(t, startBrokers(t, 3, "shard.replicas", "1"))
+	w.create("orders", 1)
+	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return !topic.LagsIncomplete })
+	awaitPage(w, "/groups", func(l api.Groups) bool { return !l.Partial })
+
+	// While it is still listed, a request to it fails, which tells the same.
+	w.must(nil, w.brokers[2].Close())
+	until(t, func() error {
+		listed, err := w.admin.ListBrokers(t.Context())
+		if len(listed) != 2 {
+			return fmt.Errorf("expected two brokers, found %v (%w)", listed, err)
+		}
+		return nil
+	})
+	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Partial })
+	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return topic.LagsIncomplete })
 }

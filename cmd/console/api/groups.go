@@ -15,6 +15,7 @@ import (
 	"thermocline/cmd/cli/groups"
 	"thermocline/cmd/console/lag"
 	"thermocline/cmd/console/survey"
+	"thermocline/metadata"
 )
 
 // topicsCharted bounds the topics of a group whose lag is told: those with the largest.
@@ -39,6 +40,8 @@ type Group struct {
 	Records int64 `json:"records"`
 	// Lags are of the topics in which it is behind most.
 	Lags survey.List[*Lag] `json:"lags"`
+	// Incomplete is set if Records and Lags may leave out a topic, since a part of its lag is unknown.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // behind takes lags with the largest first.
@@ -59,18 +62,30 @@ func listGroups(c *call, in search) (Groups, error) {
 	for name, l := range listed {
 		if in.finds(name) {
 			g := Group{Name: name, State: l.State, Type: l.GroupType}
-			g.behind(lags[name], readersListed)
+			g.behind(lags.known[name], readersListed)
+
+			// One coordinator reports all of a group's lags, but each partition's leader a part of a share group's.
+			mayLackSome := g.Type == groups.Share || len(g.Lags) == 0
+			g.Incomplete = lags.unknown[name] || lags.partial && mayLackSome
 			all = append(all, g)
 		}
 	}
 	slices.SortFunc(all, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Name, b.Name)) })
-	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: err != nil}
+	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: err != nil || lacksCoordinator(c.station.View().Cluster())}
 	var shown []*Lag
 	for _, g := range out.Groups {
 		shown = append(shown, g.Lags...)
 	}
 	c.age(shown)
 	return out, nil
+}
+
+// lacksCoordinator tells that a slot's leader is down and has no successor. No broker lists its groups, and none fails to.
+func lacksCoordinator(cluster *metadata.Cluster) bool {
+	return slices.ContainsFunc(cluster.Coordinators, func(id metadata.ShardID) bool {
+		leader, known := cluster.Leader(id)
+		return known && !cluster.Alive(leader.Broker)
+	})
 }
 
 // GroupDetail is a group as it is now, and was.
@@ -82,8 +97,6 @@ type GroupDetail struct {
 	// Offsets are a page of TotalOffsets.
 	Offsets      survey.List[Offset] `json:"offsets"`
 	TotalOffsets int                 `json:"total_offsets"`
-	// Incomplete is set if Records and Lags leave out a topic, since a part of its lag is unknown.
-	Incomplete bool `json:"incomplete,omitempty"`
 	// History has a series for each of Lags: a point every 10 seconds, and beyond half an
 	// hour the highest of every 5 minutes.
 	History survey.List[survey.List[lag.Point]] `json:"history"`

@@ -26,6 +26,8 @@ type Topic struct {
 	Groups int `json:"groups"`
 	// Lags are of those that are behind most, measured some seconds ago.
 	Lags survey.List[*Lag] `json:"lags"`
+	// LagsIncomplete is set if Groups and Lags may leave out a group, since its lag is unknown.
+	LagsIncomplete bool `json:"lags_incomplete,omitempty"`
 	// Policy is absent unless the caller may describe the topic's settings.
 	Policy      *Policy      `json:"policy,omitempty"`
 	Replication *Replication `json:"replication,omitempty"`
@@ -51,17 +53,35 @@ func (l *Lag) atLeast(seconds float64) {
 	}
 }
 
-// lags are those that the caller may know of, the largest first, by their group or topic.
-func (c *call) lags(by func(*Lag) string) map[string][]*Lag {
-	all := map[string][]*Lag{}
-	for _, l := range c.station.Lags() {
-		if c.May(acl.Describe, acl.Group(l.Group)) && c.May(acl.Describe, acl.Topic(l.Worst.Topic)) {
-			one := &Lag{Group: l.Group, Topic: l.Worst.Topic, Records: l.Records, next: l.Worst, measured: l.Measured}
-			if l.Seconds > 0 {
-				one.atLeast(l.Seconds)
-			}
-			all[by(one)] = append(all[by(one)], one)
+// visibleLags are those that the caller may know of, by their group or topic.
+type visibleLags struct {
+	// known begin with the largest.
+	known map[string][]*Lag
+	// unknown is set for a name that also has a lag which is unknown.
+	unknown map[string]bool
+	// partial is set if others may be missing altogether.
+	partial bool
+}
+
+func (c *call) lags(by func(*Lag) string) visibleLags {
+	report := c.station.LagReport()
+	all := visibleLags{known: map[string][]*Lag{}, unknown: map[string]bool{}, partial: report.Partial}
+
+	for _, l := range report.Lags {
+		if !c.May(acl.Describe, acl.Group(l.Group)) || !c.May(acl.Describe, acl.Topic(l.Worst.Topic)) {
+			continue
 		}
+
+		one := &Lag{Group: l.Group, Topic: l.Worst.Topic, Records: l.Records, next: l.Worst, measured: l.Measured}
+		if l.Unknown {
+			all.unknown[by(one)] = true
+			continue
+		}
+
+		if l.Seconds > 0 {
+			one.atLeast(l.Seconds)
+		}
+		all.known[by(one)] = append(all.known[by(one)], one)
 	}
 	return all
 }
@@ -126,8 +146,12 @@ type Topics struct {
 	Topics survey.List[*Topic] `json:"topics"`
 }
 
-func topicOf(row *metadata.Topic, size survey.Size, lags []*Lag, most int) *Topic {
-	return &Topic{Name: row.Name, Partitions: len(row.Shards), Size: size, Groups: len(lags), Lags: lags[:min(len(lags), most)]}
+func topicOf(row *metadata.Topic, size survey.Size, all visibleLags, most int) *Topic {
+	lags := all.known[row.Name]
+	return &Topic{
+		Name: row.Name, Partitions: len(row.Shards), Size: size,
+		Groups: len(lags), Lags: lags[:min(len(lags), most)], LagsIncomplete: all.partial || all.unknown[row.Name],
+	}
 }
 
 func listTopics(c *call, in topicSearch) (out Topics, _ error) {
@@ -139,7 +163,7 @@ func listTopics(c *call, in topicSearch) (out Topics, _ error) {
 	sizes, lags := c.station.Sizes(), c.lags(byTopic)
 	for _, row := range c.station.View().Topics() {
 		if row.Name != metadata.OffsetsTopic && in.finds(row.Name) && c.May(acl.Describe, acl.Topic(row.Name)) {
-			all = append(all, topicOf(row, sizes[row.Name], lags[row.Name], readersListed))
+			all = append(all, topicOf(row, sizes[row.Name], lags, readersListed))
 			out.Sum.Add(sizes[row.Name])
 		}
 	}
@@ -183,7 +207,7 @@ func getTopic(c *call, in topicPage) (out TopicDetail, _ error) {
 	if err != nil {
 		return out, err
 	}
-	out.Topic = *topicOf(row, c.station.Sizes()[row.Name], c.lags(byTopic)[row.Name], pageSize)
+	out.Topic = *topicOf(row, c.station.Sizes()[row.Name], c.lags(byTopic), pageSize)
 	c.age(out.Lags)
 	c.addPolicies([]*Topic{&out.Topic})
 	c.addReplication([]*Topic{&out.Topic})

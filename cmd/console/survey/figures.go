@@ -120,11 +120,14 @@ func (s *Station) collect(o ExportOptions) *Figures {
 }
 
 func (s *Station) collectLags(f *Figures, limit int) {
-	var all []detailedLag
+	var shares allShareLags
 	var asking sync.WaitGroup
-	asking.Go(func() { all, f.LagsOmitted.Unknown = s.shareLags(shareRequest{Detailed: true}) })
+	asking.Go(func() { shares = s.shareLags(shareRequest{Detailed: true}) })
 	measurements, _ := askMeasurement.askAll(s.ctx, s, struct{}{})
 	asking.Wait()
+
+	all := shares.known
+	f.LagsOmitted.Unknown = len(shares.unknown)
 
 	slots := map[uint32]slotLags{}
 	for _, m := range measurements {

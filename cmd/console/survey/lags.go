@@ -37,9 +37,14 @@ type Lag struct {
 	// Seconds is the age of the next record in the partition where that is oldest, as far as Lags knows it.
 	// It may be too low, and is 0 in the first seconds after nobody has asked.
 	Seconds float64 `json:"seconds,omitempty"`
+	// Unknown is set if a partition has no leader, or its skipped offsets cannot be read. Only the names count then.
+	Unknown bool `json:"unknown,omitempty"`
 
-	most    int64 // there
-	partial bool  // a partition has no leader
+	most int64 // there
+}
+
+func unknownLag(key lag.Key) Lag {
+	return Lag{Group: key.Group, Worst: Place{Topic: key.Topic}, Unknown: true}
 }
 
 // lagKeeper has what was measured. Every replica of a coordinator slot measures its groups,
@@ -161,13 +166,22 @@ func (s *Station) ledSlotLags() (bySlot map[uint32]slotLags, age time.Duration) 
 	return bySlot, time.Since(s.lags.began)
 }
 
-var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, _ struct{}) map[uint32][]Lag {
+// lagsRequest asks for the lags of the slots that a broker leads.
+type lagsRequest struct {
+	// Unknown asks for those too that are unknown. A broker before 0.4.0 would take them for 0.
+	Unknown bool `json:"unknown,omitempty"`
+}
+
+var askLags = newQuestion("lags", quick, func(s *Station, _ context.Context, request lagsRequest) map[uint32][]Lag {
 	s.lags.wantDetails()
 	bySlot, _ := s.ledSlotLags()
 
 	answer := map[uint32][]Lag{}
 	for slot, measured := range bySlot {
 		answer[slot] = withoutDetails(measured.Lags)
+		if request.Unknown {
+			answer[slot] = append(answer[slot], measured.unknown...)
+		}
 	}
 	return answer
 })
@@ -180,23 +194,37 @@ func withoutDetails(detailed []detailedLag) (lags []Lag) {
 	return lags
 }
 
-// Lags are those of all groups as they were last measured, the largest first. The answer
-// is shared.
-func (s *Station) Lags() []Lag {
-	return s.behind.get(recentFor, func() (all []Lag) {
+// LagReport has the lags of all groups as they were last measured.
+type LagReport struct {
+	// Lags begin with the largest, and include those that are unknown.
+	Lags []Lag
+	// Partial is set if a coordinator slot or a shard has not reported, so that lags may be missing altogether.
+	Partial bool
+}
+
+// LagReport asks all brokers. The answer is shared.
+func (s *Station) LagReport() LagReport {
+	return s.behind.get(recentFor, func() LagReport {
+		var shares allShareLags
 		var asking sync.WaitGroup
-		asking.Go(func() {
-			shares, _ := s.shareLags(shareRequest{Backlogs: true})
-			all = withoutDetails(shares)
-		})
-		told, _ := askLags.askAll(s.ctx, s, struct{}{})
+		asking.Go(func() { shares = s.shareLags(shareRequest{Backlogs: true}) })
+		told, _ := askLags.askAll(s.ctx, s, lagsRequest{Unknown: true})
 		asking.Wait()
-		for _, lags := range union(told) {
+
+		all := append(withoutDetails(shares.known), shares.unknown...)
+		bySlot := union(told)
+		for _, lags := range bySlot {
 			all = append(all, lags...)
 		}
 		slices.SortFunc(all, largestFirst)
-		return all
+
+		return LagReport{Lags: all, Partial: shares.partial || len(bySlot) < len(s.o.View.CoordinatorSlots())}
 	})
+}
+
+// Lags are those of the LagReport that are known.
+func (s *Station) Lags() []Lag {
+	return slices.DeleteFunc(slices.Clone(s.LagReport().Lags), func(l Lag) bool { return l.Unknown })
 }
 
 var askHistory = newQuestion("history", quick, func(s *Station, _ context.Context, keys []lag.Key) map[int][]lag.Point {

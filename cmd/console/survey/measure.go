@@ -25,6 +25,9 @@ type slotLags struct {
 	Dropped int `json:"dropped,omitempty"`
 	// Members counts those of each group that has any.
 	Members map[string]int `json:"members,omitempty"`
+
+	// unknown names the first lag.MaxSeries of those that Unknown counts.
+	unknown []Lag
 }
 
 // detailedLag has a backlog only while metrics are scraped or the console shows lags. It is unknown otherwise.
@@ -138,11 +141,15 @@ func (s *Station) measureSlot(slot partition.SlotView, partitions map[Place]Read
 		sums[key].addPosition(p, partitions, detailed)
 	}
 
-	for _, l := range sums {
-		if l.partial {
-			out.Unknown++
-		} else {
+	for key, l := range sums {
+		if !l.Unknown {
 			out.Lags = append(out.Lags, *l)
+			continue
+		}
+
+		out.Unknown++
+		if len(out.unknown) < lag.MaxSeries {
+			out.unknown = append(out.unknown, unknownLag(key))
 		}
 	}
 
@@ -162,7 +169,7 @@ func (l *detailedLag) addPosition(p group.Position, partitions map[Place]Readabl
 	r, hasLeader := partitions[Place{Topic: p.Topic, Partition: p.Partition}]
 	skipped, known := r.Skipped(p.Offset)
 	if !hasLeader || !known {
-		l.partial = true
+		l.Unknown = true
 		return
 	}
 

@@ -129,8 +129,16 @@ var askShareLags = newQuestion("share lags", quick, func(s *Station, ctx context
 	return byShard
 })
 
-// shareLags leaves out a topic of which a partition has no leader: the rest would look like progress. It counts those.
-func (s *Station) shareLags(request shareRequest) (lags []detailedLag, unknown int) {
+// allShareLags are those of all share groups.
+type allShareLags struct {
+	// known leaves out a topic of which a partition has no leader: the rest would look like progress. unknown names those.
+	known   []detailedLag
+	unknown []Lag
+	// partial is set if a shard with partitions has not reported. Which groups read these is unknown.
+	partial bool
+}
+
+func (s *Station) shareLags(request shareRequest) (all allShareLags) {
 	told, _ := askShareLags.askAll(s.ctx, s, request)
 	byShard := union(told)
 
@@ -145,17 +153,22 @@ func (s *Station) shareLags(request shareRequest) (lags []detailedLag, unknown i
 		_, ok := byShard[id]
 		return !ok
 	}
+	occupied, _ := s.o.View.Loads()
+	for id, partitions := range occupied {
+		all.partial = all.partial || partitions > 0 && missing(id)
+	}
+
 	for key, l := range sums {
 		switch row := s.o.View.Topic(key.Topic); {
 		case row == nil:
 		case l.Partial || slices.ContainsFunc(row.Shards, missing):
-			unknown++
+			all.unknown = append(all.unknown, unknownLag(key))
 		default:
 			sum := Lag{Group: l.Group, Records: l.Records, Worst: l.Worst, Measured: time.Now().UnixMilli()}
-			lags = append(lags, detailedLag{Lag: sum, Backlog: *cmp.Or(l.Backlog, &Backlog{Unknown: true})})
+			all.known = append(all.known, detailedLag{Lag: sum, Backlog: *cmp.Or(l.Backlog, &Backlog{Unknown: true})})
 		}
 	}
-	return lags, unknown
+	return all
 }
 
 // askPartitionLags takes a share group's label.
@@ -193,8 +206,7 @@ func (s *Station) ShareLagsByPartition(ctx context.Context, group string) map[Pl
 func (s *Station) shareLagsToKeep() []detailedLag {
 	for _, r := range s.o.Replicas.All() {
 		if len(partition.SharesIn(r.State())) > 0 {
-			lags, _ := s.shareLags(shareRequest{})
-			return lags
+			return s.shareLags(shareRequest{}).known
 		}
 	}
 	return nil

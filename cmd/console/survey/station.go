@@ -100,7 +100,7 @@ type Station struct {
 	probed  recent[probe]
 	cluster recent[*Cluster]
 	sizes   recent[map[string]Size]
-	behind  recent[[]Lag]
+	behind  recent[LagReport]
 	lookups lookups
 	// requests counts those that it has sent to other stations.
 	requests atomic.Int64

@@ -81,7 +81,7 @@ export function Waterlines({ topic, partitions }) {
     <${Table} label="Partitions" rows=${partitions} id=${(p) => p.partition} columns=${[
       ['Partition', (p) => p.partition],
       [heading, (p) => html`<${Line} topic=${topic} axis=${axis} ...${p} />`, 'fill'],
-      ['Records', (p) => html`<div class="share">${count(records(p))}<${Bar} parts=${[['faint', records(p)]]} of=${most} /></div>`, 'number'],
+      ['Records, at most', (p) => html`<div class="share">${count(records(p))}<${Bar} parts=${[['faint', records(p)]]} of=${most} /></div>`, 'number'],
       ['Log start', (p) => count(p.waterline?.log_start), 'number wide'],
       ['Tiered end', (p) => count(p.waterline?.tiered_end), 'number wide'],
       ['High watermark', (p) => count(p.waterline?.high_watermark), 'number wide'],

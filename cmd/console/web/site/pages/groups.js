@@ -10,6 +10,11 @@ import { Configs } from './settings.js';
 
 const state = (g) => html`<${Badge} level=${{ Stable: 'ok', Empty: '' }[g.state] ?? 'notice'}>${g.state}<//>`;
 
+function totalLag(g) {
+  if (!g.lags.length) return g.incomplete ? 'unknown' : count(null);
+  return html`${count(g.records)}${g.incomplete && html`<small class="about">or more</small>`}`;
+}
+
 export function Groups({ params }) {
   const list = useAPI(withQuery('groups', { find: params.find, skip: params.skip }));
   const empty = params.find ? 'No group has that in its name.' : html`No groups yet. <code>thermocline consume hello --group readers</code> makes one.`;
@@ -23,7 +28,7 @@ export function Groups({ params }) {
           ['State', state],
           ['Type', (g) => g.type, 'wide'],
           ['Reads', (g) => g.lags.map((l) => html`<div>${topicLink(l.topic)} <small>${behind(l)}</small></div>`), 'wide'],
-          ['Lag', (g) => count(g.lags.length ? g.records : null), 'number'],
+          ['Lag', totalLag, 'number'],
         ]} />
         <${Pager} total=${total} params=${params} />`}
       <//>

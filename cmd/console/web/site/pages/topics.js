@@ -1,7 +1,7 @@
 // All topics, and one.
 import { Action, Dialog, useCommands } from '../actions.js';
 import { bytes, compact, count, NONE, pairs, plural, span } from '../format.js';
-import { Badge, behind, Card, Choice, Field, Figures, Find, groupLink, html, Layers, Loaded, Pager, Table, Title, useForm } from '../parts.js';
+import { Badge, behind, Card, Choice, Field, Figures, Find, Finding, groupLink, html, Layers, Loaded, Pager, Table, Title, useForm } from '../parts.js';
 import { api, go, link, path, setParams, useAPI, withQuery } from '../state.js';
 import { Waterlines } from '../waterline.js';
 import { TopicSchemas } from './schemas.js';
@@ -22,17 +22,18 @@ export function TopicTable({ topics, to = 'topics', sort, find }) {
   const name = (t) => html`<a class="name" href=${link(path`${to}/${t.name}`)}>${t.name}</a> ${t.told_partitions < t.partitions && html`<${Badge}>figures incomplete<//>`}`;
   const readers = (t) => html`
     ${t.lags.map((l) => html`<div>${groupLink(l.group)} <small>${behind(l)}</small></div>`)}
-    ${t.groups > t.lags.length && html`<small>and ${count(t.groups - t.lags.length)} more</small>`}`;
+    ${t.groups > t.lags.length && html`<small>and ${count(t.groups - t.lags.length)} more</small>`}
+    ${t.lags_incomplete && html`<${Badge}>some lags unknown<//>`}`;
   const empty = find ? 'No topic has that in its name.' : html`No topics yet. <code>seq 1000 | thermocline produce hello</code> makes one.`;
   return html`<${Table} label="Topics" rows=${topics} id=${(t) => t.name} sort=${sort} empty=${empty} columns=${[
     ['Topic', name, '', 'name'],
     ['Partitions', (t) => count(t.partitions), 'number wide', 'partitions'],
-    ['Records', (t) => count(t.told_partitions ? t.records : null), 'number wide'],
+    ['Records, at most', (t) => count(t.told_partitions ? t.records : null), 'number wide'],
     ['Per second', (t) => compact(t.records_per_second), 'number wide', 'rate'],
     ['Size', (t) => (t.told_partitions ? html`<${Layers} size=${t} of=${largest} />` : NONE), '', 'size'],
     ['Retention', (t) => html`${retention(t.policy)}<small class="about">${t.policy?.cleanup_policy}</small>`, 'wide'],
     ['In sync', ({ replication: r }) => (r?.in_sync < r?.replicas ? html`<${Badge} level="warning">${inSync(r)}<//>` : inSync(r)), 'number wide'],
-    ['Groups', (t) => (t.groups ? readers(t) : html`<small>${NONE}</small>`), 'wide', 'lag'],
+    ['Groups', (t) => (t.groups || t.lags_incomplete ? readers(t) : html`<small>${NONE}</small>`), 'wide', 'lag'],
   ]} />`;
 }
 
@@ -60,11 +61,14 @@ export function Topic({ name, params }) {
     <${Card} title="Waterline" aside=${html`<small>Click any point to see the messages there</small>`}>
       <${Waterlines} topic=${name} partitions=${t.page} /><${Pager} total=${t.partitions} params=${params} />
     <//>
-    <${Card} title="Groups"><${Table} label="Groups" rows=${t.lags} id=${(l) => l.group} empty="No group has an offset in this topic." columns=${[
-      ['Group', (l) => groupLink(l.group)],
-      ['Lag in records', (l) => count(l.records), 'number'],
-      ['Lag in time', (l) => span(l.seconds), 'number'],
-    ]} /><//>
+    <${Card} title="Groups">
+      ${t.lags_incomplete && html`<${Finding} of=${{ level: 'warning', what: 'Some lags are unknown, so groups may be missing here.' }} />`}
+      <${Table} label="Groups" rows=${t.lags} id=${(l) => l.group} empty=${!t.lags_incomplete && 'No group has an offset in this topic.'} columns=${[
+        ['Group', (l) => groupLink(l.group)],
+        ['Lag in records', (l) => count(l.records), 'number'],
+        ['Lag in time', (l) => span(l.seconds), 'number'],
+      ]} />
+    <//>
     <${TopicSchemas} topic=${name} />`;
   const settings = (t) => html`
     <div class="row">
