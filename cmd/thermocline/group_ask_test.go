@@ -165,3 +165,42 @@ func TestOffsetsNeedNoLookUpOfTopicIDs(t *testing.T) {
 		t.Errorf("expected a lag of 7, found\n%s", out)
 	}
 }
+
+func TestLagThatCannotBeSeenIsNotZero(t *testing.T) {
+	c, _, b := controlled(t)
+	mustCLI(t, numbers(1, 10), "produce", "seeded", "-q", "--partition", "0", "-b", b)
+	mustCLI(t, "", "group", "reset-offsets", "g", "--topic", "seeded", "--to-earliest", "-b", b)
+
+	expect := func(line, want string) {
+		t.Helper()
+		out := mustCLI(t, "", append(strings.Fields(line), "-b", b)...)
+		if !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+			t.Errorf("%s: expected %q in\n%s", line, want, out)
+		}
+	}
+
+	// Only the partition with records has no end.
+	c.ControlKey(kmsg.ListOffsets.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+		resp.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: "seeded", Partitions: []kmsg.ListOffsetsResponseTopicPartition{
+			{ErrorCode: kerr.UnknownServerError.Code}, {Partition: 1}, {Partition: 2},
+		}}}
+		return resp, nil, true
+	})
+	expect("group lag g", "lag 0 in 2 partitions; the lag of 1 partition could not be read")
+	expect("group lag", "the lag of 1 partition could not be read")
+	expect("group lag -o json", `"unknown_partitions"`)
+
+	// This is the response to a user who may not describe the topic.
+	c.ControlKey(kmsg.OffsetFetch.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+		resp.Groups = []kmsg.OffsetFetchResponseGroup{{Group: "g"}}
+		return resp, nil, true
+	})
+	const hidden = "no committed offset in any topic that this user may describe"
+	expect("group lag g", "lag unknown; "+hidden)
+	expect("group lag", "g Empty 0 0 - "+hidden)
+	expect("group describe g", hidden)
+}

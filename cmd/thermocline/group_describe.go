@@ -86,16 +86,13 @@ func (g *groupState) describe(out io.Writer) error {
 			return err
 		}
 	}
-	switch {
-	case len(g.Offsets) > 0:
-		fmt.Fprintln(out)
-		return g.offsetTable(out)
-	case g.Type == groups.Share:
-		fmt.Fprintln(out, "\nit has no start offsets")
-	default:
-		fmt.Fprintln(out, "\nno offsets are committed")
+
+	fmt.Fprintln(out)
+	if len(g.Offsets) == 0 {
+		_, err := fmt.Fprintln(out, "it has", g.leftOutText())
+		return err
 	}
-	return nil
+	return g.offsetTable(out)
 }
 
 func (g *groupState) memberTable(out io.Writer) error {
@@ -144,7 +141,7 @@ func (g *groupState) offsetTable(out io.Writer) error {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition,
 			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), readers, o.note())
 	}
-	fmt.Fprintf(w, "total\t%d\t\t\t%d\t\t%s\n", len(g.Offsets), g.Lag, g.uncommittedText())
+	fmt.Fprintf(w, "total\t%d\t\t\t%s\t\t%s\n", len(g.Offsets), g.lagOrDash(), g.leftOutText())
 	return w.Flush()
 }
 
@@ -159,6 +156,8 @@ type lagSummary struct {
 	// offset, which Lag leaves out; UncommittedRecords is what is in them.
 	Uncommitted        int   `json:"uncommitted_partitions"`
 	UncommittedRecords int64 `json:"uncommitted_records"`
+	// Unknown counts partitions that Lag leaves out because they could not be read.
+	Unknown int `json:"unknown_partitions,omitempty"`
 }
 
 func groupLag(o *groupOptions) *cobra.Command {
@@ -170,7 +169,8 @@ func groupLag(o *groupOptions) *cobra.Command {
 partition, and the total. Without a name: the total of every group. A partition
 without a committed offset has no lag, since where its reader begins is the
 reader's own setting; such partitions are counted beside it. The lag of a share
-group is the number of records that it has not finished.
+group is the number of records that it has not finished. Topics that you may not
+describe are left out.
 
 --watch 5s repeats it every five seconds until Ctrl-C; with --output json each update is one line.`,
 		Example: `  thermocline group lag
@@ -248,12 +248,12 @@ func (o *groupOptions) lagOfAll(cmd *cobra.Command, adm groupClient) error {
 	loaded, some := loadGroups(cmd.Context(), adm, names)
 	sums := []lagSummary{}
 	for _, g := range loaded {
-		sums = append(sums, lagSummary{g.Group, g.State, len(g.Members), len(g.Offsets), g.Lag, g.Uncommitted, g.UncommittedRecords})
+		sums = append(sums, lagSummary{g.Group, g.State, len(g.Members), len(g.Offsets), g.Lag, g.Uncommitted, g.UncommittedRecords, g.Unknown})
 	}
 	err := o.output.Print(cmd, sums, func(out io.Writer) error {
 		w := cli.Table(out, "GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "NOTE")
 		for i, s := range sums {
-			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\n", cli.Shown(s.Group), s.State, s.Members, s.Partitions, s.Lag, loaded[i].uncommittedText())
+			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n", cli.Shown(s.Group), s.State, s.Members, s.Partitions, loaded[i].lagOrDash(), loaded[i].leftOutText())
 		}
 		return w.Flush()
 	})

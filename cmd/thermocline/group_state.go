@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -33,6 +34,8 @@ type groupState struct {
 	CoordinatorAddr string `json:"coordinator_address"`
 	// Lag is the sum over the partitions whose lag is known.
 	Lag int64 `json:"lag"`
+	// Unknown counts the partitions whose offsets or ends could not be read.
+	Unknown int `json:"unknown_partitions,omitempty"`
 	// Uncommitted counts the partitions of the group's topics of which it has
 	// no committed offset; UncommittedRecords is what is in them.
 	Uncommitted        int   `json:"uncommitted_partitions"`
@@ -284,14 +287,18 @@ func (g *groupState) addOffsets(committed kadm.OffsetResponses) {
 // measure compares the committed offsets with the logs.
 func (g *groupState) measure(committed groups.Offsets, starts, ends kadm.ListedOffsets) {
 	g.countUncommitted(starts, ends)
-	g.Lag = 0
+	g.Lag, g.Unknown = 0, 0
 	for i := range g.Offsets {
 		o := &g.Offsets[i]
 		start, end, problem := bounds(o.Topic, o.Partition, starts, ends)
+		o.Problem = cmp.Or(o.Problem, problem)
+		if o.Problem != "" {
+			g.Unknown++
+		}
 		if problem != "" {
-			o.Problem = cmp.Or(o.Problem, problem)
 			continue
 		}
+
 		o.Start, o.End = &start, &end
 		if o.Committed == nil {
 			continue
@@ -327,27 +334,52 @@ func (g *groupState) countUncommitted(starts, ends kadm.ListedOffsets) {
 	})
 }
 
-// lagText is the total lag, and what it leaves out.
-func (g *groupState) lagText() string {
-	if g.Uncommitted == 0 {
-		return fmt.Sprintf("lag %d", g.Lag)
-	}
-	measured := 0
+// measured counts the partitions whose lag is known.
+func (g *groupState) measured() (partitions int) {
 	for _, o := range g.Offsets {
 		if o.Lag != nil {
-			measured++
+			partitions++
 		}
 	}
-	return fmt.Sprintf("lag %d in %d %s; %s", g.Lag, measured, cli.Plural(measured, "partition", "partitions"), g.uncommittedText())
+	return partitions
 }
 
-// uncommittedText is empty when every partition has a committed offset.
-func (g *groupState) uncommittedText() string {
-	if g.Uncommitted == 0 {
-		return ""
+// lagOrDash is the total for a table. The sum of no partitions would read as "up to date".
+func (g *groupState) lagOrDash() string {
+	if g.measured() == 0 {
+		return "-"
 	}
-	return fmt.Sprintf("%d %s no %s (%d %s)", g.Uncommitted, cli.Plural(g.Uncommitted, "partition has", "partitions have"), g.offsetName(),
-		g.UncommittedRecords, cli.Plural(int(min(g.UncommittedRecords, 2)), "record", "records"))
+	return numberOrDash(&g.Lag)
+}
+
+// lagText is the total lag, and what it leaves out.
+func (g *groupState) lagText() string {
+	measured, leftOut := g.measured(), g.leftOutText()
+	switch {
+	case measured == 0:
+		return "lag unknown; " + leftOut
+	case leftOut == "":
+		return fmt.Sprintf("lag %d", g.Lag)
+	}
+	return fmt.Sprintf("lag %d in %d %s; %s", g.Lag, measured, cli.Plural(measured, "partition", "partitions"), leftOut)
+}
+
+// leftOutText is empty when the total lag has every partition.
+func (g *groupState) leftOutText() string {
+	if len(g.Offsets) == 0 {
+		// Brokers leave out the other topics without a word.
+		return fmt.Sprintf("no %s in any topic that this user may describe", g.offsetName())
+	}
+
+	var parts []string
+	if g.Unknown > 0 {
+		parts = append(parts, fmt.Sprintf("the lag of %d %s could not be read", g.Unknown, cli.Plural(g.Unknown, "partition", "partitions")))
+	}
+	if g.Uncommitted > 0 {
+		parts = append(parts, fmt.Sprintf("%d %s no %s (%d %s)", g.Uncommitted, cli.Plural(g.Uncommitted, "partition has", "partitions have"), g.offsetName(),
+			g.UncommittedRecords, cli.Plural(int(min(g.UncommittedRecords, 2)), "record", "records")))
+	}
+	return strings.Join(parts, "; ")
 }
 
 // offsetName is what the group's type calls its position in a partition.

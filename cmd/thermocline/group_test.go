@@ -65,7 +65,7 @@ func TestGroupOffsetsFromSettingToDeletion(t *testing.T) {
 	}
 	var sums []lagSummary
 	groupJSON(t, &sums, "lag", "-b", b)
-	if len(sums) != 1 || sums[0] != (lagSummary{"g", "Empty", 0, 3, 300, 0, 0}) {
+	if len(sums) != 1 || sums[0] != (lagSummary{"g", "Empty", 0, 3, 300, 0, 0, 0}) {
 		t.Fatalf("lag of all: %+v", sums)
 	}
 	if out := mustCLI(t, "", "group", "lag", "g", "-b", b); !strings.Contains(out, "lag 300") {
