@@ -109,6 +109,8 @@ func openRecords(file string, stdin io.Reader) (name string, _ io.ReadCloser, _ 
 type topicRules struct {
 	topic    string
 	maxBytes int
+	// maxBytesAssumed is set if the topic's own limit could not be read.
+	maxBytesAssumed bool
 	// retentionMs is -1 if records are not deleted by their own timestamps.
 	retentionMs int64
 }
@@ -148,9 +150,10 @@ func rulesOf(topic string, entries []configEntry) topicRules {
 		values[entry.Name] = orEmpty(entry.Value)
 	}
 
-	rules := topicRules{topic: topic, maxBytes: defaultMaxMessage, retentionMs: -1}
+	rules := topicRules{topic: topic, maxBytes: defaultMaxMessage, maxBytesAssumed: true, retentionMs: -1}
 	if n, err := strconv.Atoi(values["max.message.bytes"]); err == nil && n > 0 {
 		rules.maxBytes = min(n, batch.MaxBatchBytes) // a topic may allow more than brokers take, or the client can send
+		rules.maxBytesAssumed = false
 	}
 
 	deletes := strings.Contains(values["cleanup.policy"], "delete") && values["message.timestamp.type"] != "LogAppendTime"
@@ -162,6 +165,9 @@ func rulesOf(topic string, entries []configEntry) topicRules {
 }
 
 func (r topicRules) sizeLimit() string {
+	if r.maxBytesAssumed {
+		return fmt.Sprintf("the limit is taken to be %d bytes, since the max.message.bytes of %s could not be read (that needs DescribeConfigs)", r.maxBytes, cli.Shown(r.topic))
+	}
 	return fmt.Sprintf("%s takes batches of %d bytes at most (max.message.bytes)", cli.Shown(r.topic), r.maxBytes)
 }
 

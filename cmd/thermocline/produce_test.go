@@ -282,3 +282,33 @@ func TestProduceTakesTheSizeLimitOfTheLeaders(t *testing.T) {
 		}
 	}
 }
+
+func TestProduceNamesNoSizeLimitThatDoesNotApply(t *testing.T) {
+	c, _, b := controlled(t)
+
+	// So does a broker whose log is smaller than the topic's limit.
+	c.ControlKey(kmsg.Produce.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		asked := req.(*kmsg.ProduceRequest).Topics[0]
+		refused := kmsg.ProduceResponseTopicPartition{Partition: asked.Partitions[0].Partition, ErrorCode: kerr.MessageTooLarge.Code}
+
+		resp := req.ResponseKind().(*kmsg.ProduceResponse)
+		resp.Topics = []kmsg.ProduceResponseTopic{{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{refused}}}
+		return resp, nil, true
+	})
+	_, err := execute(t, "small", "produce", "seeded", "-b", b)
+	if found := fmt.Sprint(err); !strings.Contains(found, "wal.max.bytes") || strings.Contains(found, "at most") {
+		t.Errorf("expected both settings and no number, found %v", err)
+	}
+
+	c.ControlKey(kmsg.DescribeConfigs.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+		resp.Resources = []kmsg.DescribeConfigsResponseResource{{ResourceName: "seeded", ErrorCode: kerr.TopicAuthorizationFailed.Code}}
+		return resp, nil, true
+	})
+	_, err = execute(t, strings.Repeat("x", 2<<20), "produce", "seeded", "-b", b)
+	if !strings.Contains(fmt.Sprint(err), "max.message.bytes of seeded could not be read") {
+		t.Errorf("expected that the limit is unknown, found %v", err)
+	}
+}
