@@ -166,7 +166,7 @@ func TestOffsetsNeedNoLookUpOfTopicIDs(t *testing.T) {
 	}
 }
 
-func TestLagThatCannotBeSeenIsNotZero(t *testing.T) {
+func TestALagSaysWhatItLeavesOut(t *testing.T) {
 	c, _, b := controlled(t)
 	mustCLI(t, numbers(1, 10), "produce", "seeded", "-q", "--partition", "0", "-b", b)
 	mustCLI(t, "", "group", "reset-offsets", "g", "--topic", "seeded", "--to-earliest", "-b", b)
@@ -200,7 +200,7 @@ func TestLagThatCannotBeSeenIsNotZero(t *testing.T) {
 		return resp, nil, true
 	})
 	const hidden = "no committed offset in any topic that this user may describe"
-	expect("group lag g", "lag unknown; "+hidden)
-	expect("group lag", "g Empty 0 0 - "+hidden)
-	expect("group describe g", hidden)
+	expect("group lag g", "lag 0 in 0 partitions; "+hidden)
+	expect("group lag", "g Empty 0 0 0 "+hidden)
+	expect("group describe g", "no offsets are committed in any topic that this user may describe")
 }

@@ -87,12 +87,16 @@ func (g *groupState) describe(out io.Writer) error {
 		}
 	}
 
-	fmt.Fprintln(out)
-	if len(g.Offsets) == 0 {
-		_, err := fmt.Fprintln(out, "it has", g.leftOutText())
-		return err
+	switch {
+	case len(g.Offsets) > 0:
+		fmt.Fprintln(out)
+		return g.offsetTable(out)
+	case g.Type == groups.Share:
+		fmt.Fprintln(out, "\nit has no start offsets", inVisibleTopics)
+	default:
+		fmt.Fprintln(out, "\nno offsets are committed", inVisibleTopics)
 	}
-	return g.offsetTable(out)
+	return nil
 }
 
 func (g *groupState) memberTable(out io.Writer) error {
@@ -141,7 +145,7 @@ func (g *groupState) offsetTable(out io.Writer) error {
 		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\t%s\t%s\n", o.Topic, o.Partition,
 			numberOrDash(o.Committed), numberOrDash(o.End), numberOrDash(o.Lag), readers, o.note())
 	}
-	fmt.Fprintf(w, "total\t%d\t\t\t%s\t\t%s\n", len(g.Offsets), g.lagOrDash(), g.leftOutText())
+	fmt.Fprintf(w, "total\t%d\t\t\t%d\t\t%s\n", len(g.Offsets), g.Lag, g.leftOutText())
 	return w.Flush()
 }
 
@@ -253,7 +257,7 @@ func (o *groupOptions) lagOfAll(cmd *cobra.Command, adm groupClient) error {
 	err := o.output.Print(cmd, sums, func(out io.Writer) error {
 		w := cli.Table(out, "GROUP", "STATE", "MEMBERS", "PARTITIONS", "LAG", "NOTE")
 		for i, s := range sums {
-			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%s\t%s\n", cli.Shown(s.Group), s.State, s.Members, s.Partitions, loaded[i].lagOrDash(), loaded[i].leftOutText())
+			fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%s\n", cli.Shown(s.Group), s.State, s.Members, s.Partitions, s.Lag, loaded[i].leftOutText())
 		}
 		return w.Flush()
 	})

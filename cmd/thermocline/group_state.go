@@ -344,31 +344,22 @@ func (g *groupState) measured() (partitions int) {
 	return partitions
 }
 
-// lagOrDash is the total for a table. The sum of no partitions would read as "up to date".
-func (g *groupState) lagOrDash() string {
-	if g.measured() == 0 {
-		return "-"
-	}
-	return numberOrDash(&g.Lag)
-}
-
 // lagText is the total lag, and what it leaves out.
 func (g *groupState) lagText() string {
 	measured, leftOut := g.measured(), g.leftOutText()
-	switch {
-	case measured == 0:
-		return "lag unknown; " + leftOut
-	case leftOut == "":
+	if leftOut == "" {
 		return fmt.Sprintf("lag %d", g.Lag)
 	}
 	return fmt.Sprintf("lag %d in %d %s; %s", g.Lag, measured, cli.Plural(measured, "partition", "partitions"), leftOut)
 }
 
+// inVisibleTopics qualifies the lack of offsets, since brokers leave out the other topics without a word.
+const inVisibleTopics = "in any topic that this user may describe"
+
 // leftOutText is empty when the total lag has every partition.
 func (g *groupState) leftOutText() string {
 	if len(g.Offsets) == 0 {
-		// Brokers leave out the other topics without a word.
-		return fmt.Sprintf("no %s in any topic that this user may describe", g.offsetName())
+		return fmt.Sprintf("no %s %s", g.offsetName(), inVisibleTopics)
 	}
 
 	var parts []string
