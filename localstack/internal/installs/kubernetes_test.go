@@ -370,7 +370,7 @@ func (r *helmRelease) recoverFromOne(t *testing.T) {
 	r.checkLedgers(t)
 
 	follow(t, heading, "recover.broker=0")
-	shell(t, "kubectl delete pod thermocline-1 thermocline-2")
+	follow(t, heading, "delete pod thermocline-1 thermocline-2 --wait")
 	awaitReady(t, "thermocline-1", "thermocline-2")
 	awaitShell(t, fromPage(t, "Install", "thermocline status"))
 
