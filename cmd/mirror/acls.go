@@ -117,6 +117,12 @@ func (c *cluster) movedAmong(ctx context.Context, topics []string) (moved []stri
 		}
 
 		for _, r := range resp.Resources {
+			// After any other failure the topic may well have been cut over.
+			err := refusedWith(r.ErrorCode, r.ErrorMessage)
+			if err != nil && !errors.Is(err, kerr.TopicAuthorizationFailed) && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				return nil, fmt.Errorf("settings of %s in the target: %w", r.ResourceName, err)
+			}
+
 			own := map[string]bool{}
 			for _, setting := range r.Configs {
 				own[setting.Name] = setting.Source == kmsg.ConfigSourceDynamicTopicConfig

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -146,5 +147,21 @@ func TestOnlyACLsThatAllowSomethingOnAnOpenTopicAreWithheld(t *testing.T) {
 	must(t, s.mirror("").withhold(s.ctx, &survey{inTarget: []string{s.first, s.second}}, from, nil))
 	if from[allowed] || !from[denied] || !from[onMirror] {
 		t.Errorf("expected all but %v, found %v", allowed, from)
+	}
+}
+
+func TestATopicWhoseSettingsFailDoesNotPassForOneThatHasNotMoved(t *testing.T) {
+	for refusal, fails := range map[*kerr.Error]bool{
+		kerr.TopicAuthorizationFailed: false,
+		kerr.UnknownTopicOrPartition:  false,
+		kerr.UnknownServerError:       true,
+	} {
+		target := faked(t, "target", kmsg.DescribeConfigs, func(kmsg.Request) kmsg.Response {
+			return &kmsg.DescribeConfigsResponse{Resources: []kmsg.DescribeConfigsResponseResource{{ResourceName: "t", ErrorCode: refusal.Code}}}
+		})
+
+		if moved, err := target.movedAmong(t.Context(), []string{"t"}); len(moved) > 0 || (err != nil) != fails {
+			t.Errorf("%v: expected a failure: %t, found %v and %v", refusal, fails, moved, err)
+		}
 	}
 }
