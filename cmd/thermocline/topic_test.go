@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -104,10 +105,12 @@ func TestSizesAreAskedOfTheLeadersAlone(t *testing.T) {
 	}
 	defer c.Close()
 
+	var requests atomic.Int32
 	leader := c.LeaderFor("seeded", 0)
 	for _, key := range []kmsg.Key{kmsg.DescribeCluster, kmsg.DescribeLogDirs} {
 		c.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
 			c.KeepControl()
+			requests.Add(1)
 			if node := c.CurrentNode(); node != leader {
 				t.Errorf("%s went to broker %d, which leads nothing and might hang", key.Name(), node)
 			}
@@ -116,4 +119,7 @@ func TestSizesAreAskedOfTheLeadersAlone(t *testing.T) {
 	}
 
 	mustCLI(t, "", "topic", "list", "-b", c.ListenAddrs()[0])
+	if requests.Load() == 0 {
+		t.Error("expected a request to the leader, found none")
+	}
 }
