@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,10 +57,16 @@ func (c config) translate() {
 		c["retention.bytes"] = size
 	}
 
-	// Before Kafka 3.6, one setting limits timestamps in both directions.
+	// Before Kafka 3.6, one setting limits timestamps in both directions. Until 4.0 it still holds for a direction
+	// that has no limit of its own. A Thermocline only stores it.
 	both, isOld := c["message.timestamp.difference.max.ms"]
+	if _, isThermocline := c[settings.MirrorOf]; isThermocline || !isOld {
+		return
+	}
+
+	unlimited := strconv.FormatInt(math.MaxInt64, 10)
 	for _, name := range []string{"message.timestamp.before.max.ms", "message.timestamp.after.max.ms"} {
-		if _, known := c[name]; isOld && !known {
+		if _, known := c[name]; !known || c.value(name) == unlimited && both.MaybeValue() != unlimited {
 			c[name] = both
 		}
 	}

@@ -110,4 +110,29 @@ func TestNoMirrorIsMadeWhileALeaderEpochIsUnknown(t *testing.T) {
 	if err := m.create(t.Context(), missing); err != nil || !slices.Equal(bases, []string{"1100002"}) {
 		t.Errorf("expected one topic, with a base above the source's epochs, found %v and %v", bases, err)
 	}
+
+	// Kafka before 2.1 tells no epochs at all.
+	partitions[1] = kadm.PartitionDetail{Partition: 1, LeaderEpoch: -1}
+	must(t, m.create(t.Context(), missing))
+}
+
+func TestTheOldLimitOnTimestampsHoldsWhereNoNewOneIsSet(t *testing.T) {
+	const none = "9223372036854775807"
+	for name, test := range map[string]struct{ also, before string }{
+		"Kafka 3.9":   {"retention.ms", "77"},
+		"Thermocline": {settings.MirrorOf, none},
+	} {
+		from := config{
+			test.also:                             {},
+			"message.timestamp.difference.max.ms": {Value: new("77")},
+			"message.timestamp.before.max.ms":     {Value: new(none)},
+			"message.timestamp.after.max.ms":      {Value: new("5")},
+		}
+		from.translate()
+
+		before, after := from.value("message.timestamp.before.max.ms"), from.value("message.timestamp.after.max.ms")
+		if before != test.before || after != "5" {
+			t.Errorf("%s: expected %s before and 5 after, found %s and %s", name, test.before, before, after)
+		}
+	}
 }
