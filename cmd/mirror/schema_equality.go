@@ -15,6 +15,8 @@ import (
 	"thermocline/metadata/schema"
 )
 
+const avoidConflict = "mirror into a registry that has none of its own, or name the subject in --exclude-subjects"
+
 // same checks a version that both have. Two registries that each began at 1 may agree in all but the schema.
 func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 	equal := sameText(theirs.Schema, ours.Schema)
@@ -34,8 +36,7 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 
 	// Clients carry the rules out, such as those that encrypt a field.
 	if !sameMembers(theirs.Metadata, ours.Metadata) || !sameMembers(theirs.RuleSet, ours.RuleSet) {
-		return stuck("the target has that schema with other metadata or rules: mirror into a registry that has none of its own, " +
-			"or name the subject in --exclude-subjects")
+		return stuck("the target has that schema with other metadata or rules: " + avoidConflict)
 	}
 
 	if theirs.GUID != "" && ours.GUID != "" && theirs.GUID != ours.GUID {
@@ -45,6 +46,24 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 
 	if ours.Deleted && !theirs.Deleted {
 		return s.checkRevived(ctx, placeOf(theirs))
+	}
+	return nil
+}
+
+// checkID fails if the target has another schema under the id of a version that it lacks. No round can copy that version.
+func (s *schemas) checkID(ctx context.Context, theirs client.Version) error {
+	var subjects []string
+	err := s.target.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas/ids/%d/subjects?deleted=true", theirs.ID), nil, &subjects)
+	if len(subjects) == 0 {
+		return orNone(err)
+	}
+
+	var found client.Version
+	if err := s.target.Do(ctx, http.MethodPost, client.Path(subjects[0], "?deleted=true"), theirs.Schema, &found); orNone(err) != nil {
+		return err
+	}
+	if found.ID != theirs.ID {
+		return stuck(fmt.Sprintf("the target has another schema with the id %d, in subject %s: %s", theirs.ID, subjects[0], avoidConflict))
 	}
 	return nil
 }

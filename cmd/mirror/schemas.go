@@ -305,7 +305,7 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 		err = s.same(ctx, v, ours)
 	case orNone(err) != nil:
 	case s.dryRun:
-		err = errSchemaMissing
+		err = cmp.Or(s.checkID(ctx, v), errSchemaMissing)
 	default:
 		err = s.importVersion(ctx, v)
 		if v.Deleted && schema.CodeOf(err) == schema.InvalidSchema { // what it referred to may be gone in the source
@@ -333,8 +333,11 @@ func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
 	return s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
 }
 
-// withAdvice adds how to go on if the target cannot read a schema.
+// withAdvice adds how to go on if the target cannot read a schema, or has given its id to another.
 func (s *schemas) withAdvice(err error, v client.Version) error {
+	if schema.CodeOf(err) == schema.NotPermitted {
+		return fmt.Errorf("%w; if the target has had schemas of its own, %s", err, avoidConflict)
+	}
 	if code := schema.CodeOf(err); code != schema.InvalidSchema && code != schema.TooLarge {
 		return err
 	}

@@ -15,7 +15,7 @@ func TestOnlyAMissingSchemaIsPending(t *testing.T) {
 	}
 
 	registries.source.expect("POST /subjects/conflict/versions "+intSchema, `"id"`)
-	registries.source.expect("POST /subjects/missing/versions "+intSchema, `"id"`)
+	registries.source.expect(`POST /subjects/missing/versions {"schema":"\"string\""}`, `"id"`)
 	expect(1, 0)
 
 	registries.target.expect("POST /subjects/conflict/versions "+longSchema, `"id"`)
@@ -23,4 +23,23 @@ func TestOnlyAMissingSchemaIsPending(t *testing.T) {
 
 	registries.source = startRegistry(t, map[string]string{"/subjects": "not JSON"})
 	expect(0, 1)
+}
+
+func TestASchemaWhoseIDIsTakenIsNotJustMissing(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, `"id":1,`)
+	m.target.expect("POST /subjects/own/versions "+longSchema, `"id":1,`)
+
+	m.expect(m.start(true), "--exclude-subjects")
+	m.expect(m.start(false), "--exclude-subjects")
+
+	m.target.expect("DELETE /subjects/own", "")
+	m.expect(m.start(true), "--exclude-subjects")
+
+	// Subjects with the same schema share its id.
+	m = newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, `"id":1,`)
+	m.expect(m.start(false), "")
+	m.source.expect("POST /subjects/b/versions "+intSchema, `"id":1,`)
+	m.expect(m.start(true), "not copied yet")
 }
