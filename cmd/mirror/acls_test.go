@@ -163,5 +163,10 @@ func TestATopicWhoseSettingsFailDoesNotPassForOneThatHasNotMoved(t *testing.T) {
 		if moved, err := target.movedAmong(t.Context(), []string{"t"}); len(moved) > 0 || (err != nil) != fails {
 			t.Errorf("%v: expected a failure: %t, found %v and %v", refusal, fails, moved, err)
 		}
+
+		from := map[rule]bool{{resource: kmsg.ACLResourceTypeTopic, name: "t", permission: kmsg.ACLPermissionTypeAllow}: true}
+		if err := (&mirror{target: target}).withhold(t.Context(), &survey{inTarget: []string{"t"}}, from, nil); (err != nil) != fails {
+			t.Errorf("%v: expected its ACL to fail: %t, found %v", refusal, fails, err)
+		}
 	}
 }

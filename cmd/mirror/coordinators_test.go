@@ -63,6 +63,22 @@ func TestGroupsOfABrokerThatIsStartingAreMissed(t *testing.T) {
 	}
 }
 
+func TestNoProbeIsLeftOutAfterTheFirst(t *testing.T) {
+	// With two partitions, there are hardly more probes than coordinators.
+	for down := range uint32(2) {
+		c := answeringOffsets(t, func(group string) *kerr.Error {
+			if kafkaPartitionOf(group, 2) == down {
+				return kerr.UnknownServerError
+			}
+			return nil
+		})
+
+		if err := c.probeCoordinators(t.Context(), 2); err == nil {
+			t.Errorf("expected a failure for the coordinator %d", down)
+		}
+	}
+}
+
 func TestAGroupIsListedIfItsCoordinatorMovesAroundTheProbes(t *testing.T) {
 	names := []string{"before", "after"}
 	var listings atomic.Int32
