@@ -256,8 +256,8 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 	return ctx.Err()
 }
 
-// checkNoOtherSite refuses if the old store tells of another promotion, or the store that store.copy.url names was
-// promoted already. That is often the lost site's store, so one that does not respond is no obstacle.
+// checkNoOtherSite refuses if the old store, or the store that store.copy.url names, tells of another
+// promotion. That is often the lost site's store, so one that does not respond is no obstacle.
 // With --force it looks too, since the promotion must skip that site's offsets.
 func (p *promoting) checkNoOtherSite(ctx context.Context, promotion *restore.Promotion) error {
 	err := promotion.CheckNoOtherSite(ctx)

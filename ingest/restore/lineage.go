@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
-	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -64,66 +62,6 @@ func formerOwners(ctx context.Context, p *Plan, o *Options) (former metadata.Own
 	all[0] = cmp.Or(all[0], storecopy.FirstOwner)
 	copy(former[:], all)
 	return former, err
-}
-
-// LearnOfPromotion looks into a cluster's copy before the cluster is restored. If that was promoted, it tells the
-// cluster's store, as its brokers would have done.
-func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
-	h, newest, secondCopy, err := promotionIn(ctx, store, copied)
-	switch {
-	case h == nil:
-		return err
-	case secondCopy: // There a handover would pass for that of its own promotion.
-		return promotedCopyError(h)
-	}
-	return h.WriteOver(ctx, store, newest.Cluster, newest.Owner)
-}
-
-// AllowForPromotionIn looks into a cluster's copy too, and changes nothing. If that was promoted, a plan counts as
-// replaced, and skips that site's offsets too.
-func (o *Options) AllowForPromotionIn(ctx context.Context, copied object.Store) (err error) {
-	o.successor, _, _, err = promotionIn(ctx, o.Store, copied)
-	return err
-}
-
-// promotionIn returns the handover with which a copy has replaced a store's cluster, or nil.
-// It also returns the store's newest checkpoint, without its rows, and whether the store is a copy itself.
-func promotionIn(ctx context.Context, store, copied object.Store) (_ *storecopy.Handover, newest *format.Cut, secondCopy bool, _ error) {
-	cluster, _, err := marker.Cluster(ctx, store)
-	if err != nil {
-		return nil, nil, false, err
-	}
-	all, err := newestOwners(ctx, store, cluster)
-	if err != nil || len(all) == 0 {
-		return nil, nil, false, err
-	}
-
-	h, err := storecopy.ReadHandoverOfAny(ctx, copied, cluster, all[0], all[1:])
-	if err == nil && h == nil { // An empty place says nothing.
-		_, _, err = marker.Cluster(ctx, copied)
-	}
-	if err != nil || !h.Final() {
-		return nil, nil, false, err
-	}
-
-	if newest, err = newestHead(ctx, store, cluster); err != nil {
-		return nil, nil, false, err
-	}
-	if secondCopy, err = isCopy(ctx, store, newest); err != nil {
-		return nil, nil, false, err
-	}
-
-	if secondCopy { // The other store may only have been told of this one's promotion.
-		if decidedThere, err := h.DecidedIn(ctx, copied, cluster, all[0]); !decidedThere {
-			return nil, nil, false, err
-		}
-	}
-	return h, newest, secondCopy, nil
-}
-
-func promotedCopyError(h *storecopy.Handover) error {
-	return fmt.Errorf("%w at %s, by the one with the store %s, which store.copy.url names. To go back, copy that one here, and run `thermocline promote --planned`",
-		ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
 }
 
 // promotedFrom returns the life whose copy a store was, if a cluster has been founded there. Otherwise it returns "".

@@ -124,29 +124,15 @@ func (p *Promotion) Age() time.Duration { return max(time.Since(p.asOf), 0) }
 // checkNotReplaced fails with ErrReplaced if another site has taken the place of the life that has written a
 // store's newest checkpoint. A copy passes, since --force may promote it all the same.
 func checkNotReplaced(ctx context.Context, store object.Store, newest *format.Cut) error {
-	h, copied, err := successorOf(ctx, store, newest)
-	if h == nil || copied {
+	h, err := claimantOf(store, newest).otherHere(ctx)
+	if h == nil {
+		return err
+	}
+
+	if copied, err := isCopy(ctx, store, newest); copied || err != nil {
 		return err
 	}
 	return replacedError(store, h)
-}
-
-// successorOf returns the handover of such a site, or nil, and whether the store is a copy.
-// In a copy, a handover that was decided there tells of its own promotion, which has not ended.
-func successorOf(ctx context.Context, store object.Store, newest *format.Cut) (_ *storecopy.Handover, copied bool, _ error) {
-	h, err := storecopy.ReadHandover(ctx, store, newest.Cluster, newest.Owner)
-	if err != nil || !h.Final() {
-		return nil, false, err
-	}
-
-	own := false
-	if copied, err = isCopy(ctx, store, newest); copied {
-		own, err = h.DecidedIn(ctx, store, newest.Cluster, newest.Owner)
-	}
-	if own || err != nil {
-		return nil, copied, err
-	}
-	return h, copied, nil
 }
 
 func replacedError(store object.Store, h *storecopy.Handover) error {
@@ -340,7 +326,7 @@ func (p *Promotion) handover(ctx context.Context) (*storecopy.Handover, error) {
 
 	others := false
 	if err == nil && !ended {
-		others, err = p.isOthers(ctx, h)
+		others, err = p.claimant().isOthers(ctx, h)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.Copy, err)

@@ -66,6 +66,5 @@ func knownSuccessor(ctx context.Context, p *Plan, o *Options) (*storecopy.Handov
 		return o.successor, nil
 	}
 
-	h, _, err := successorOf(ctx, o.Store, p.newest)
-	return h, err
+	return claimantOf(o.Store, p.newest).otherHere(ctx)
 }

@@ -337,3 +337,40 @@ func TestAPromotionThatAllowsForAnotherCopyStillFencesFirst(t *testing.T) {
 		s.expect(s.refusal(last, s.bucket.Store, second.Store), nil, "takes no writes")
 	})
 }
+
+// The second site's file often has the first site's store as store.copy.url, for going back.
+func TestAPromotionLearnsOfAnotherFromTheOldStoreAsItsCopy(t *testing.T) {
+	for _, restored := range []bool{false, true} {
+		t.Run(fmt.Sprintf("restored=%v", restored), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.stop()
+				s.must(s.round(restore.CopyOptions{}))
+				if restored {
+					s.restoreIn(s.bucket.Store, restore.Options{})
+				}
+
+				first := memory.New(memory.Options{})
+				s.must(s.round(restore.CopyOptions{To: first}))
+				s.must(s.open(first, s.bucket.Store).Fence(s.ctx))
+
+				// Its own handover does not stop a promotion that runs again.
+				again := s.open(first, s.bucket.Store)
+				s.must(again.CheckNotPromoted(s.ctx, s.bucket.Store))
+				_, _, firstSkip, err := again.AfterLoss(s.ctx)
+				s.must(err)
+
+				s.sleep(time.Second)
+				s.expect(restore.LearnOfPromotion(s.ctx, s.to.Store, s.bucket.Store), restore.ErrReplaced, "store.copy.url")
+
+				second := s.open(s.to.Store, nil)
+				s.expect(second.CheckNotPromoted(s.ctx, s.bucket.Store), restore.ErrReplaced, "store.copy.url")
+
+				_, _, skipped, err := second.AfterLoss(s.ctx)
+				s.must(err)
+				if room := restore.OffsetsToSkip(time.Now()); skipped < firstSkip+room {
+					s.failf("expected a skip of at least %d more than %d, found %d", room, firstSkip, skipped)
+				}
+			})
+		})
+	}
+}
