@@ -162,8 +162,10 @@ func askClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*group
 func listGroups(ctx context.Context, adm *kadm.Client, w io.Writer, within time.Duration) (kadm.ListedGroups, error) {
 	var all kadm.ListedGroups
 	err := patiently(ctx, time.Now().Add(within), func() (err error) {
-		all, err = adm.ListGroups(ctx)
-		return err
+		if all, err = adm.ListGroups(ctx); err != nil {
+			return err
+		}
+		return checkCoordinators(ctx, adm)
 	})
 	var shards *kadm.ShardErrors
 	if err == nil || !errors.As(err, &shards) || shards.AllFailed {

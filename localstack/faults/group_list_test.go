@@ -1,0 +1,56 @@
+package faults_test
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
+	"thermocline/localstack/processes"
+)
+
+// Once dead brokers have left the metadata, every broker that is asked responds, and their groups are in no response.
+func TestGroupsWithoutACoordinatorAreNotLeftOutSilently(t *testing.T) {
+	t.Parallel()
+	c, ctx := cluster(t, nil, func(o *processes.Options) { o.OwnEtcd = true })
+	must(t, faults.CreateTopic(ctx, c, "read", 1, nil))
+
+	survivor := c.Bootstrap()[0]
+	adm, err := kadm.NewOptClient(kgo.SeedBrokers(survivor))
+	must(t, err)
+	defer adm.Close()
+
+	const groups = 12
+	offsets := kadm.Offsets{}
+	offsets.AddOffset("read", 0, 0, -1)
+	for i := range groups {
+		must(t, adm.CommitAllOffsets(ctx, fmt.Sprint("reader-", i), offsets))
+	}
+
+	list := func() (string, error) {
+		out, err := exec.CommandContext(ctx, binary, "group", "list", "-b", survivor).CombinedOutput()
+		return string(out), err
+	}
+	if out, err := list(); err != nil || strings.Count(out, "reader-") != groups {
+		t.Fatalf("expected %d groups, found %v\n%s", groups, err, out)
+	}
+
+	must(t, c.Brokers[1].Kill())
+	must(t, c.Brokers[2].Kill())
+	must(t, faults.Until(ctx, "the dead brokers have left the metadata", func() error {
+		brokers, err := adm.ListBrokers(ctx)
+		if err == nil && len(brokers) > 1 {
+			return fmt.Errorf("it has %d brokers", len(brokers))
+		}
+		return err
+	}))
+
+	out, err := list()
+	if err == nil || !strings.Contains(out, "missing") {
+		t.Fatalf("expected a failure that tells of missing groups, found %v\n%s", err, out)
+	}
+}
