@@ -100,6 +100,8 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 			reasons[i] = "its table is missing, with any rows that only that had"
 		case errors.Is(err, tables.ErrNoSnapshot):
 			reasons[i] = fmt.Sprint("its table may lack rows: ", err)
+		case errors.Is(err, tables.ErrDeletedKeys):
+			reasons[i] = err.Error()
 		case tables.Damaged(err):
 			reasons[i] = fmt.Sprint("its table lacks rows: ", err)
 		default:

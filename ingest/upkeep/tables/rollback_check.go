@@ -13,13 +13,17 @@ import (
 // ErrNoSnapshot means that a table cannot go back as far as a restore does.
 var ErrNoSnapshot = errors.New("the store has no snapshot of it")
 
+// ErrDeletedKeys means that an upsert table goes back to a snapshot from before deletions which its topic may no longer have.
+var ErrDeletedKeys = errors.New("its table may get deleted keys back")
+
 // RestoredLog says how far retention and compaction have come in each partition of a topic that a restore brings back.
 type RestoredLog struct {
 	Starts, CleanedTo []int64
 }
 
 // CheckRollback makes the choice of a snapshot that the brokers will make after a restore, and writes nothing.
-// It returns the damage that would stop them, or ErrNoSnapshot if rows can be lost, or ErrNoTable if the table would begin anew.
+// It returns the damage that would stop them, or ErrNoSnapshot if rows can be lost, or ErrDeletedKeys if some can be back,
+// or ErrNoTable if the table would begin anew.
 func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Restored, log RestoredLog) error {
 	r, chosen, err := planRollback(ctx, b, t, planned, log)
 	if err != nil || r == nil {
@@ -34,7 +38,10 @@ func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Re
 	if chosen == nil || r.kind.Mode == "" {
 		return nil
 	}
-	return r.checkKeysReturn(&chosen.offsets)
+	if err := r.checkKeysReturn(&chosen.offsets); err != nil || planned.To == 0 {
+		return err
+	}
+	return r.checkDeletionsReturn(ctx, t, chosen, planned.To)
 }
 
 // ReadRollback reads the files of the snapshot that CheckRollback chooses. With deletions it also reads those that the table remembered then.
@@ -142,4 +149,42 @@ func (r *rollback) checkRowsReturn(t *metadata.Topic, chosen *past, unixMilli in
 		}
 	}
 	return nil
+}
+
+// checkDeletionsReturn fails if compaction may have removed a tombstone that a snapshot has not reached. Erasure does not
+// make up for that: it cannot tell a deleted key from one whose record retention has taken.
+func (r *rollback) checkDeletionsReturn(ctx context.Context, t *metadata.Topic, chosen *past, unixMilli int64) error {
+	furthest, err := r.furthestAt(ctx, unixMilli)
+	if err != nil {
+		return err
+	}
+
+	left := r.offsetsLeft(t, &chosen.offsets)
+	for p, next := range left.Next {
+		// A tombstone stays until the table has passed it.
+		removedTo := min(r.cleanedTo[p], furthest.next(p))
+
+		if next > left.Start[p] && chosen.next(p) < removedTo {
+			return fmt.Errorf("%w: the store has no snapshot of it from that time. An earlier one ends at offset %d of partition %d, and compaction may have removed tombstones before offset %d",
+				ErrDeletedKeys, chosen.next(p), p, removedTo)
+		}
+	}
+	return nil
+}
+
+// furthestAt returns the snapshot that was current at a time. If the store may lack that one, it returns the next that it has.
+func (r *rollback) furthestAt(ctx context.Context, unixMilli int64) (later *past, _ error) {
+	for p, err := range r.snapshots(ctx) {
+		switch {
+		case err != nil:
+			return nil, err
+		case p.snapshot.AtMilli > unixMilli:
+			later = p
+		case later == nil || later.snapshot.ParentID == p.snapshot.ID:
+			return p, nil
+		default:
+			return later, nil
+		}
+	}
+	return later, nil
 }

@@ -158,3 +158,43 @@ func TestAnUpsertTableDoesNotGoBackBehindATombstoneThatIsGone(t *testing.T) {
 	p.log.batches[0], p.log.cleaned[0] = p.log.batches[0][2:], 3
 	p.expectValues("after the restore", "kept")
 }
+
+// Retention has taken ann's value, so the topic cannot be read again, and erasure takes her row for a key that lives on.
+func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
+	const beforeDeletion, afterDeletion, atThatTime, later = 0, 1, 2, 3
+	for name, c := range map[string]struct {
+		copied              []int
+		logStart, cleanedTo int64
+		want                error
+	}{
+		"compaction has passed the earlier snapshot":    {copied: []int{beforeDeletion, later}, logStart: 1, cleanedTo: 2, want: ErrDeletedKeys},
+		"compaction has only reached it":                {copied: []int{afterDeletion, later}, logStart: 1, cleanedTo: 2},
+		"the topic is read again":                       {copied: []int{beforeDeletion, later}, cleanedTo: 2},
+		"tombstones have waited for that very snapshot": {copied: []int{atThatTime, later}, logStart: 1, cleanedTo: 4},
+		"they have waited for the newest snapshot":      {copied: []int{beforeDeletion, atThatTime}, logStart: 1, cleanedTo: 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newUpserts(t)
+			p.commitRecord("ann", "deleted")
+			versions := []*Backup{p.backup()}
+
+			p.log.put(0, p.clock.UnixMilli(), []byte("ann"), nil)
+			p.live(time.Minute)
+			versions = append(versions, p.backup())
+
+			p.commitRecord("bob", "kept")
+			versions = append(versions, p.backup())
+			planned := Restored{To: p.clock.UnixMilli(), Ends: []int64{4}}
+
+			p.clock = p.clock.Add(time.Second)
+			p.commitRecord("cy", "not in the table at that time")
+			versions = append(versions, p.backup())
+			p.becomeCopy(versions[c.copied[0]], versions[c.copied[1]])
+
+			err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{[]int64{c.logStart}, []int64{c.cleanedTo}})
+			if !errors.Is(err, c.want) {
+				t.Errorf("expected %v, found %v", c.want, err)
+			}
+		})
+	}
+}
