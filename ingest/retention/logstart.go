@@ -104,7 +104,7 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 		}
 		first := x.FirstOffset
 		if x.FirstOffset >= held {
-			kept, l.due = true, l.now
+			first, kept, l.due = held, true, l.now
 		} else if l.tooMuch(x.Bytes) {
 			l.lost, l.lostYoung = false, false
 		} else {
@@ -125,7 +125,8 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	return kept, errors.Join(err, inside)
 }
 
-// held returns where the first extent begins that stays for a table, or never.
+// held returns where the first extent begins that stays for a table, or never. If compaction has emptied the offsets
+// between the table and that extent, they stay too: a table takes those below the log start for records that it has missed.
 func (l *look) held(ctx context.Context, p index.Partition) (offset int64, _ error) {
 	offset = never
 	if l.reached == nil {
@@ -137,6 +138,7 @@ func (l *look) held(ctx context.Context, p index.Partition) (offset int64, _ err
 	}
 
 	var failed error
+	limit := from
 	err := l.store.EachExtent(ctx, p, from, func(x *index.Extent) bool {
 		if x.Lost {
 			return true
@@ -145,8 +147,9 @@ func (l *look) held(ctx context.Context, p index.Partition) (offset int64, _ err
 		var stored int64
 		stored, failed = l.store.Stored(ctx, x)
 		if stored == 0 || l.now-stored-waitMax <= max(l.limits.Age, 0) || l.now-waitMax <= l.since {
-			offset = x.FirstOffset
+			offset = min(x.FirstOffset, limit)
 		}
+		limit = never // The table has been waited for long enough up to here.
 		return failed == nil && offset == never
 	})
 	return offset, errors.Join(err, failed)

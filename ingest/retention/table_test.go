@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
+	"thermocline/wal/batch"
 )
 
 func TestRetentionWaitsAWeekForATable(t *testing.T) {
@@ -66,4 +69,34 @@ func TestANewTableGetsAWeekForOldRecords(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A table that goes back after a restore chooses its snapshot by the log start, as the restore has foreseen it.
+func TestTheLogStartDoesNotPassATableWhereCompactionHasLeftNothing(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	limits := Limits{Age: ms(day), Bytes: -1, Ahead: -1}
+	w.create(k, limits)
+	for range 10 {
+		w.write(k, 100, w.unix())
+		w.seal()
+	}
+
+	v, _ := w.set.View(k)
+	keepLastTwo := func(b batch.Batch) (batch.Batch, error) {
+		if b.BaseOffset() < 8 {
+			return nil, nil
+		}
+		return b, nil
+	}
+	if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: 10, Filter: keepLastTwo}}); err != nil {
+		t.Fatal(err)
+	}
+
+	v, _ = w.set.View(k)
+	for reached, want := range map[int64]int64{0: 0, 3: 3, 10: 8} {
+		l := look{store: w.reader, limits: limits, now: w.unix(), view: &v, table: table{reached: func(int32) int64 { return reached }}}
+		if err := l.run(t.Context()); err != nil || l.start != want {
+			t.Errorf("with a table at %d: expected the log to begin at %d, found %d: %v", reached, want, l.start, err)
+		}
+	}
 }
