@@ -102,6 +102,10 @@ func (b Bucket) Check(ctx context.Context, t *metadata.Topic, sampled bool) erro
 	}
 
 	prefix := b.Prefix(t)
+	if err := checkListSum(ctx, b, prefix, v.Current()); err != nil {
+		return err
+	}
+
 	if !sampled {
 		return b.eachObject(ctx, prefix, v.Current(), func(o iceberg.Object) error {
 			return b.read(ctx, prefix, o, func([]byte) error { return nil })

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"strconv"
 
+	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 )
 
 // No other object names a metadata file with its checksum. This file checks those of tables that outlive
-// their topics, whose rows cannot be written again.
+// their topics, whose rows cannot be written again. The same holds for manifest lists.
 
 // hintBytes is more than the digits of any version.
 const hintBytes = 32
@@ -30,6 +31,26 @@ func checkSum(ctx context.Context, b Bucket, key string, v *Version) error {
 		return damaged(key, fmt.Errorf("expected the checksum %08x, found %08x", info.CRC32C, found))
 	}
 	return err
+}
+
+// checkListSum is checkSum for a snapshot's manifest list. A table's writer does without it: that reads
+// only a part which has a checksum of its own, and its next commit makes the table whole again.
+func checkListSum(ctx context.Context, b Bucket, prefix string, s *iceberg.Snapshot) error {
+	if s == nil {
+		return nil
+	}
+
+	key := prefix + s.List()
+	info, err := b.Store.Head(ctx, key)
+	if errors.Is(err, object.ErrNotFound) || isTorn(err) {
+		return damaged(key, err)
+	}
+	if err != nil || !info.HasCRC {
+		return err
+	}
+
+	list := iceberg.Object{Name: s.List(), Size: info.Size, CRC32C: info.CRC32C}
+	return b.read(ctx, prefix, list, func([]byte) error { return nil })
 }
 
 // loadNewest is loadVersion for the last one that the store lists. It fails if a later one was committed, and is lost.

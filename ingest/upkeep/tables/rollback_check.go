@@ -30,6 +30,12 @@ func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Re
 		return err
 	}
 
+	if chosen != nil {
+		if err := checkListSum(ctx, b, r.prefix, &chosen.snapshot); err != nil {
+			return err
+		}
+	}
+
 	if planned.To != 0 {
 		if err := r.checkRowsReturn(t, chosen, planned.To); err != nil {
 			return err

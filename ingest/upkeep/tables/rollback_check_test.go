@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"thermocline/metadata/settings"
+	"thermocline/tiering"
 	"thermocline/tiering/object"
 )
 
@@ -196,5 +197,37 @@ func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 				t.Errorf("expected %v, found %v", c.want, err)
 			}
 		})
+	}
+}
+
+// Brokers read only the header of a manifest list. Engines read the rest.
+func TestChecksFindAFlippedBitInAManifestList(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "first")
+	earlier, planned := p.backup(), Restored{To: p.clock.UnixMilli(), Ends: []int64{1}}
+	p.clock = p.clock.Add(time.Second)
+	p.commitRecord("ann", "second")
+
+	flip := func(key string) {
+		info, err := p.store.Head(t.Context(), key)
+		must(t, err)
+		p.store.Corrupt(key, info.Size-1)
+	}
+
+	flip(earlier.ListKey())
+	if err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{[]int64{1}, []int64{0}}); !Damaged(err) {
+		t.Errorf("expected damage in the snapshot that a restore goes back to, found %v", err)
+	}
+
+	flip(p.backup().ListKey())
+	for _, sampled := range []bool{false, true} {
+		if err := p.Check(t.Context(), p.topic, sampled); !Damaged(err) {
+			t.Errorf("sampled=%v: expected damage, found %v", sampled, err)
+		}
+	}
+
+	var report tiering.ScrubReport
+	if must(t, p.scrub(t.Context(), p.topic, true, true, &report)); report.Damaged != 1 {
+		t.Errorf("expected a scrub to name the list, found %+v", report.Damage)
 	}
 }

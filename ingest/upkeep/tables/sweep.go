@@ -287,6 +287,11 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 	}
 
 	damagedBefore := report.Damaged
+	if verify {
+		if err := note(checkListSum(ctx, w.Bucket, prefix, v.Current())); err != nil {
+			return err
+		}
+	}
 	err = w.eachObject(ctx, prefix, v.Current(), check)
 
 	// After a restore the table may yet go back to an older version.
