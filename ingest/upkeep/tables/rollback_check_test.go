@@ -231,3 +231,28 @@ func TestChecksFindAFlippedBitInAManifestList(t *testing.T) {
 		t.Errorf("expected a scrub to name the list, found %+v", report.Damage)
 	}
 }
+
+func TestWhichRecordsASnapshotNeedsOfItsTopic(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode                         string
+		logStart, cleanedTo, trimmed int64
+		want                         error
+	}{
+		"an upsert table needs only the last value": {mode: settings.ModeUpsert, cleanedTo: 3},
+		"a database's table needs each change":      {mode: settings.ModeDebezium, cleanedTo: 3, want: ErrNoSnapshot},
+		"it needs those that retention has taken":   {logStart: 3, want: ErrNoSnapshot},
+		"it needs none that were trimmed":           {logStart: 3, trimmed: 3},
+	} {
+		p := newChangelog(t)
+		r := &rollback{
+			w: p.writer, kind: kind{Mode: c.mode}, logStarts: []int64{c.logStart}, cleanedTo: []int64{c.cleanedTo},
+			restores: []*Restored{{To: 1, Ends: []int64{4}}}, deletions: settings.Deletions{Before: map[int32]int64{0: c.trimmed}},
+		}
+
+		earlier := &past{}
+		earlier.Start, earlier.Next = []int64{0}, []int64{1}
+		if err := r.checkRowsReturn(p.topic, earlier, 1); !errors.Is(err, c.want) {
+			t.Errorf("%s: expected %v, found %v", name, c.want, err)
+		}
+	}
+}
