@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
 	"runtime"
 	"slices"
 	"strings"
@@ -152,6 +153,35 @@ func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
 	})
 }
 
+// forgetVersions leaves a copy's state without the fields that version 0.3.0 does not write.
+func forgetVersions(copied *bucket) {
+	state := restore.CopyStateKey(clusterID)
+	older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
+	copied.write(state, []byte(older.Replace(string(copied.read(state)))))
+}
+
+// Without its hint and its newest metadata file, the copy's table looks whole at the version before.
+func TestVerifyMissesTheCheckpointsVersionIfNothingInTheCopyNamesIt(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		for range 2 {
+			s.addRows(p)
+			s.must(s.round(restore.CopyOptions{}))
+		}
+		s.addRows(p)
+
+		forgetVersions(s.to)
+		had := newestMetadata(s.to)
+		s.to.take(had)
+		s.to.take(path.Dir(had) + "/version-hint.text")
+
+		found, said := s.verify(s.bucket.Store, s.to.Store)
+		if found != (verified{Repaired: 1}) || newestMetadata(s.to) != had {
+			s.failf("expected %s to be copied again, found %+v and %s: %v", had, found, newestMetadata(s.to), said.lines)
+		}
+	})
+}
+
 // The source's later versions may lack rows that the copy has had.
 func TestVerifyTakesTheCheckpointsVersionIfNoneIsRecorded(t *testing.T) {
 	for name, lose := range map[string]func(copied *bucket){
@@ -172,11 +202,7 @@ func TestVerifyTakesTheCheckpointsVersionIfNoneIsRecorded(t *testing.T) {
 				s.must(s.round(restore.CopyOptions{}))
 				s.addRows(p)
 
-				// Version 0.3.0 writes the state without these fields.
-				state := restore.CopyStateKey(clusterID)
-				older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
-				s.to.write(state, []byte(older.Replace(string(s.to.read(state)))))
-
+				forgetVersions(s.to)
 				had := newestMetadata(s.to)
 				lose(s.to)
 				found, said := s.verify(s.bucket.Store, s.to.Store)

@@ -49,6 +49,8 @@ type inventory struct {
 	lacks func(format string, args ...any)
 	// noTable is called for a table of which the store has no readable version. damage is nil if it has none at all.
 	noTable func(ctx context.Context, prefix string, damage error) error
+	// unrecordedVersion, if set, returns the version that a table must have if its point records none, or 0.
+	unrecordedVersion func(ctx context.Context, prefix string) (int64, error)
 	// earlierVersions, if set, is called with each table's newest version. Only another store can tell which earlier ones there should be.
 	earlierVersions func(ctx context.Context, newest *tables.Backup, restore uint64) error
 
@@ -335,8 +337,14 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, point *Point) e
 }
 
 // newestVersion returns a table's, or nil. One that noTable has brought back may lack more, so it is checked like any other.
-func (v *inventory) newestVersion(ctx context.Context, prefix string, recorded int64) (*tables.Backup, error) {
+func (v *inventory) newestVersion(ctx context.Context, prefix string, recorded int64) (_ *tables.Backup, err error) {
 	bucket := tables.Bucket{Store: v.store, Cluster: v.cluster}
+
+	if recorded == 0 && v.unrecordedVersion != nil {
+		if recorded, err = v.unrecordedVersion(ctx, prefix); err != nil {
+			return nil, err
+		}
+	}
 
 	backup, err := bucket.Recorded(ctx, prefix, recorded)
 	if backup != nil || err != nil && !tables.Damaged(err) {

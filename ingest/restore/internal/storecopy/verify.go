@@ -83,8 +83,10 @@ func (v *verifier) prepare(ctx context.Context, point *Point, unmarked bool) err
 	}
 	if newest == nil || newest.Owner != point.Owner {
 		err = v.distrustSource(ctx)
-	} else if point.RecentMilli != 0 { // A copier of 0.3.0 copies no ends.
+	} else if point.RecentMilli != 0 {
 		err = v.mendEnds(ctx, point)
+	} else { // A copier of 0.3.0 copies no ends, and records no versions.
+		v.audit.unrecordedVersion = v.versionInSource
 	}
 	if err != nil {
 		return err
@@ -234,6 +236,25 @@ func (v *verifier) versionToCopy(ctx context.Context, source tables.Bucket, pref
 		return version, nil
 	}
 	return source.VersionAt(ctx, prefix, point.CheckpointAt.UnixMilli())
+}
+
+// versionInSource returns versionToCopy if the source still has that, or else 0: the number of a version that has expired is only an upper bound.
+func (v *verifier) versionInSource(ctx context.Context, prefix string) (int64, error) {
+	source := tables.Bucket{Store: v.o.From, Cluster: v.cluster}
+
+	var backup *tables.Backup
+	version, err := v.versionToCopy(ctx, source, prefix)
+	if err == nil && version > 0 {
+		backup, err = source.BackupAt(ctx, prefix, version)
+	}
+
+	if err != nil && !tables.Damaged(err) {
+		return 0, fmt.Errorf("the source %s: %w", v.o.From, err)
+	}
+	if backup == nil {
+		return 0, nil
+	}
+	return version, nil
 }
 
 // Inspect says what a copy lacks of its newest point, beside the segments in the directory and the files of tables. A drill reads those as a client does.
