@@ -1,7 +1,6 @@
 package infer
 
 import (
-	"regexp"
 	"slices"
 
 	"thermocline/metadata/schema/columns"
@@ -103,15 +102,12 @@ func retypedWithin(before, after columns.Type, p place) (all []Retyped) {
 	return all
 }
 
-// columnNumber matches what a table appends to a name that is taken.
-var columnNumber = regexp.MustCompile(`__\d+$`)
-
 // rivalOf returns another field whose column may be called name__2 or so, or else the empty name.
 func rivalOf(name string, fields []columns.Field) string {
 	key := columnKey(name)
 	for _, f := range fields {
 		other := columnKey(f.Name)
-		if f.Name != name && (other == key || columnNumber.ReplaceAllString(other, "") == key) {
+		if f.Name != name && (other == key || jsonread.WithoutNumber(other) == key) {
 			return f.Name
 		}
 	}

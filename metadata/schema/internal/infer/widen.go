@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"thermocline/metadata/schema/columns"
 	"thermocline/metadata/schema/internal/jsonread"
@@ -282,14 +281,7 @@ func (w *widener) keyOf(name string) string {
 }
 
 // columnKey is equal for the names that a table cannot tell apart.
-func columnKey(name string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark) {
-			return unicode.ToLower(r)
-		}
-		return '_'
-	}, name)
-}
+func columnKey(name string) string { return strings.ToLower(jsonread.ColumnName(name)) }
 
 // cost is how many fields a table needs for a place, without those within it.
 func (p place) cost() int { return fieldsOfTypes([]string{kindNames[p.mainKind()]}) }

@@ -2,11 +2,8 @@ package jsonread
 
 import (
 	"cmp"
-	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/parquet-go/jsonlite"
 
@@ -107,26 +104,18 @@ func merged(have, next columns.Type) columns.Type {
 		if at := firstSharing(have, positions[f.Name], f.Type); at >= 0 {
 			have.Fields[at].Type = merged(have.Fields[at].Type, f.Type)
 		} else {
-			f.Yields = f.Yields || taken[f.Name] || taken[numberSuffix.ReplaceAllString(f.Name, "")]
+			// An earlier field n may have a further column n__2.
+			f.Yields = f.Yields || taken[f.Name] || taken[WithoutNumber(f.Name)]
 			have.Fields = append(have.Fields, f)
 		}
 	}
 	return have
 }
 
-// numberSuffix matches what a table appends to a name that is taken. An earlier field may have a column with such a name.
-var numberSuffix = regexp.MustCompile(`__\d+$`)
-
-// columnNames returns the names that a table gives to some fields first, such as user_id to user-id.
 func columnNames(t columns.Type) map[string]bool {
 	names := map[string]bool{}
 	for _, f := range t.Fields {
-		names[strings.Map(func(r rune) rune {
-			if unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark) {
-				return r
-			}
-			return '_'
-		}, fmt.Sprintf("%.128s", cmp.Or(f.Name, "_")))] = true
+		names[ColumnName(f.Name)] = true
 	}
 	return names
 }
