@@ -62,6 +62,8 @@ func TestSchemaInfer(t *testing.T) {
 		"reads only what is committed": (*schemaStack).readsOnlyWhatIsCommitted,
 		"offers the mode debezium":     (*schemaStack).offersDebezium,
 		"learns from the table":        (*schemaStack).learnsFromTheTable,
+		"tells envelopes from events":  (*schemaStack).tellsEnvelopesFromEvents,
+		"names what the table takes":   (*schemaStack).namesWhatTheTableTakes,
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := *stack
@@ -103,7 +105,7 @@ func (s *schemaStack) appliesAndWidens() {
 	}
 
 	s.kafkaCommand(`{"extra":"yes","EXTRA":1}`, "produce clicks")
-	s.expectInfer("clicks", "extra goes from boolean to JSON text", `name__2 may have the values of the field "EXTRA"`)
+	s.expectInfer("clicks", "extra goes from boolean to JSON text", `name or name__2 may have the values of the field "EXTRA"`)
 }
 
 func (s *schemaStack) hasNothingToInferFrom() {
@@ -119,6 +121,53 @@ func (s *schemaStack) hasNothingToInferFrom() {
 
 	s.kafkaCommand(`{"schema":{"type":"int32"},"payload":7}`, "produce connect")
 	s.expectInfer("connect", "error: thermocline.table=schema")
+}
+
+func (s *schemaStack) tellsEnvelopesFromEvents() {
+	s.kafkaCommand(`{"schema":null,"payload":{"a":1},"id":1}`+"\n"+`{"schema":{"type":"string"},"payload":{"a":2},"id":2}`, "produce hooks")
+	s.expectInfer("hooks --apply", "2 of 2 records fit")
+
+	s.kafkaCommand(`{"schema":null,"payload":{"b":1}}`, "produce hooks")
+	s.expectInfer("hooks", "3 of 3 records fit", "payload.b: new, integer")
+	s.awaitDescription("hooks", "payload.b integer missing")
+
+	s.kafkaCommand(`{"schema":null,"payload":{"a":1}}`, "produce untyped")
+	s.expectInfer("untyped", "error: name or carry their schema")
+	s.expectInfer("untyped --subject untyped-table", "1 of 1 records fit")
+}
+
+func (s *schemaStack) namesWhatTheTableTakes() {
+	s.kafkaCommand("", "topic create sensors -p 1 --config thermocline.table=text")
+	s.kafkaCommand(`{"value":1,"Kafka-Offset":1,"_deleted":0,"kafka":{"key":1}}`, "produce sensors")
+	s.awaitDescription("sensors", "value string")
+	s.expectInfer("sensors --apply", "value gets a column that ends with __2", "Kafka-Offset gets a column that ends with __2")
+
+	s.kafkaCommand(`{"value":0.5,"Kafka-Offset":"1","_deleted":true,"kafka":{"key":"a"}}`, "produce sensors")
+	var numbered []string
+	for _, c := range s.inference("sensors").Retyped {
+		if strings.Contains(c.Effect, "begin with name__2 and name__3") {
+			numbered = append(numbered, c.Field)
+		}
+	}
+	if fmt.Sprint(numbered) != "[Kafka-Offset _deleted value]" {
+		s.t.Errorf("expected a warning for each field whose name the table has taken, found one for %q", numbered)
+	}
+}
+
+// awaitDescription waits until a table's description has some words, and returns it with single spaces.
+func (s *schemaStack) awaitDescription(topic, want string) string {
+	s.t.Helper()
+	s.kafkaCommand("", "topic roll "+topic+" --wait")
+
+	for deadline := time.Now().Add(2 * time.Minute); ; <-time.After(200 * time.Millisecond) {
+		printed := mustCLI(s.t, "", "table", "describe", topic, "--http", fmt.Sprint("127.0.0.1:", s.port+3))
+		if described := strings.Join(strings.Fields(printed), " "); strings.Contains(described, want) {
+			return described
+		}
+		if time.Now().After(deadline) {
+			s.t.Fatalf("expected %q, found %s", want, printed)
+		}
+	}
 }
 
 func (s *schemaStack) mindsOthersSubjects() {
@@ -189,16 +238,8 @@ func (s *schemaStack) learnsFromTheTable() {
 	s.kafkaCommand(`{"a":1}`, "produce events")
 	s.expectInfer("events --apply", "version 1")
 	s.kafkaCommand(`{"a":2,"rare":[1]}`, "produce events")
-	s.kafkaCommand("", "topic roll events --wait")
 
-	http := fmt.Sprint("127.0.0.1:", s.port+3)
-	described := ""
-	for deadline := time.Now().Add(2 * time.Minute); !strings.Contains(described, "thermocline schema infer events --apply"); <-time.After(200 * time.Millisecond) {
-		if described = mustCLI(s.t, "", "table", "describe", "events", "--http", http); time.Now().After(deadline) {
-			s.t.Fatalf("expected the command that widens the schema, found %s", described)
-		}
-	}
-	if !strings.Contains(strings.Join(strings.Fields(described), " "), "rare array missing") {
+	if described := s.awaitDescription("events", "thermocline schema infer events --apply"); !strings.Contains(described, "rare array missing") {
 		s.t.Errorf("expected the field that the schema lacks, found %s", described)
 	}
 
@@ -206,6 +247,7 @@ func (s *schemaStack) learnsFromTheTable() {
 	s.expectInfer("events --http "+strings.TrimPrefix(s.registry, "http://"), "a rare field may be missing")
 	s.expectInfer("events --apply", "1 from the table", "rare: new, array", "version 2")
 
+	http := fmt.Sprint("127.0.0.1:", s.port+3)
 	if found := mustCLI(s.t, "", "table", "describe", "events", "--http", http); strings.Contains(found, "schema infer") {
 		s.t.Errorf("expected no more advice, found %s", found)
 	}

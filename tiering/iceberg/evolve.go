@@ -17,6 +17,15 @@ var metadataColumns = []string{
 	"_change_type", "_change_ordinal", "_commit_snapshot_id",
 }
 
+// IsOwnName tells whether every table or Iceberg itself has taken a field's name, so that its column gets a number.
+func IsOwnName(name string) bool {
+	first, _ := firstSchema()
+	own := slices.Concat(first.Fields, recordFields[:])
+
+	name = strings.ToLower(columnName(name, isNameCharacter))
+	return slices.Contains(metadataColumns, name) || slices.ContainsFunc(own, func(f columns.Field) bool { return f.Name == name })
+}
+
 // Evolve makes the current schema hold records of a type. New fields add columns, a renamed field keeps its column,
 // numbers widen, and any other change of type starts a further column. It drops none.
 func (t *Table) Evolve(record columns.Type) error {

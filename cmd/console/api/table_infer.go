@@ -61,7 +61,7 @@ func (c *call) infer(in inferenceWish) (*jsontable.Plan, error) {
 		Topic: in.Topic, Subject: in.Subject, Mode: in.Mode,
 		Unfit: func(ctx context.Context, _ kadm.TopicID) (jsontable.Rows, error) {
 			rows, err := c.unfitRows(ctx, in.Topic)
-			return jsontable.Rows{Values: rows.Values, OlderColumns: rows.OlderColumns}, err
+			return jsontable.Rows{Values: rows.Values, OlderColumns: rows.OlderColumns, HasText: rows.HasText}, err
 		},
 	})
 	if err != nil {

@@ -92,6 +92,8 @@ type UnfitRows struct {
 	Values  survey.List[[]byte] `json:"values"`
 	// OlderColumns tells that the table decodes JSON as version 0.3.0 did.
 	OlderColumns bool `json:"older_columns"`
+	// HasText tells that the table has a column with the text of older records.
+	HasText bool `json:"has_text"`
 }
 
 func getUnfitRows(c *call, in ofTopic) (UnfitRows, error) { return c.unfitRows(c.ctx, in.Topic) }
@@ -122,6 +124,7 @@ func (c *call) unfitRows(ctx context.Context, name string) (out UnfitRows, _ err
 		return out, err
 	}
 	out.OlderColumns = latest.Number > 0 && v.Revision() < columns.JSONFormats
+	out.HasText = v.Schema().TextColumn() != 0
 
 	if v.Unfit() > 0 && latest.Type == schema.JSON {
 		out.Values, err = c.readUnfit(ctx, topic, v, latest.Schema, forWidening)
@@ -176,7 +179,7 @@ func findMisfits(c *call, topic *metadata.Topic, v *tables.Version) (survey.List
 	if err != nil {
 		return nil, err
 	}
-	plain, _ := jsontable.PlainValues(values)
+	plain, _ := jsontable.PlainValues(values, latest.Number > 0)
 	found, err := schema.Infer(plain, latest.Schema, resolve)
 	if err != nil {
 		return nil, err

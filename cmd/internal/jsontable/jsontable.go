@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -60,6 +61,8 @@ type Rows struct {
 	Values [][]byte
 	// OlderColumns tells that the table has a revision before columns.JSONFormats.
 	OlderColumns bool
+	// HasText tells that it has a column with the text of older records.
+	HasText bool
 }
 
 // Refusal is an error that lies in what was asked for, so that trying again does not help.
@@ -77,8 +80,8 @@ type Plan struct {
 	table settings.TopicTable
 	// latest is the subject's version, and base the one that was widened. Either may be nil.
 	latest, base *Version
-	// olderColumns is Unfit.OlderColumns.
-	olderColumns bool
+	// olderColumns and hasText are those of Rows.
+	olderColumns, hasText bool
 	// obstacle is why it cannot be applied, as far as reading shows that.
 	obstacle error
 }
@@ -177,7 +180,7 @@ func (p *Plan) gather(ctx context.Context, topic kadm.TopicDetail) (*sample.Samp
 	if unfitErr != nil && (!taken.Complete || p.table.Outlives()) {
 		p.warn("the rows that the table's schema does not fit could not be read, so a rare field may be missing: %v", unfitErr)
 	}
-	p.olderColumns = unfit.OlderColumns
+	p.olderColumns, p.hasText = unfit.OlderColumns, unfit.HasText || p.table.Values == "text"
 	if unfit.OlderColumns {
 		p.warn("this table has had a schema since an earlier release, and goes on decoding as that did: dates stay strings, " +
 			"and integers beyond 64 bits are not decoded. To change that, switch it off for a minute")
@@ -218,7 +221,7 @@ func (p *Plan) mayWiden() bool {
 
 func (p *Plan) infer(ctx context.Context, taken *sample.Sample, unfit [][]byte) (err error) {
 	unfit = notAmong(unfit, taken.Values)
-	values, embedded := PlainValues(slices.Concat(taken.Values, unfit))
+	values, embedded := PlainValues(slices.Concat(taken.Values, unfit), p.o.Subject != "" || p.table.ValueSubject != "")
 
 	p.Report.Sample = Sampled{
 		Records: len(values), FromTable: len(unfit), Partitions: taken.Partitions, Complete: taken.Complete,
@@ -256,19 +259,30 @@ func notAmong(values, sampled [][]byte) [][]byte {
 }
 
 // PlainValues drops the records that carry their schema, and counts them. A table needs no subject for those.
-func PlainValues(values [][]byte) (plain [][]byte, embedded int) {
-	plain = slices.DeleteFunc(values, carriesSchema)
+// If it has one, those whose schema is null are plain too, since nothing else can give their fields columns.
+func PlainValues(values [][]byte, hasSubject bool) (plain [][]byte, embedded int) {
+	plain = slices.DeleteFunc(values, func(value []byte) bool {
+		carried := carriedSchema(value)
+		return carried != nil && (!hasSubject || string(carried) != "null")
+	})
 	return plain, len(values) - len(plain)
 }
 
-// carriesSchema tells a value of Kafka Connect's JsonConverter with schemas.enable=true.
-func carriesSchema(value []byte) bool {
+// carriedSchema returns that of a value of Kafka Connect's JsonConverter with schemas.enable=true, and else nil.
+func carriedSchema(value []byte) json.RawMessage {
 	if !bytes.Contains(value, []byte(`"payload"`)) {
-		return false
+		return nil
+	}
+	if _, _, ok, err := new(schema.Embedded).Find(value); !ok || err != nil {
+		return nil
 	}
 
-	_, _, ok, err := new(schema.Embedded).Find(value)
-	return ok && err == nil
+	// Find looks only at the beginning, and the converter allows no further member.
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal(value, &members); err != nil || len(members) != 2 {
+		return nil
+	}
+	return members["schema"]
 }
 
 func (p *Plan) nothingToInfer() error {

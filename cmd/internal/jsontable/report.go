@@ -11,6 +11,7 @@ import (
 	"thermocline/metadata/schema"
 	"thermocline/metadata/schema/columns"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/iceberg"
 )
 
 // Inference is a JSON Schema for a topic's values, and what a table makes of them with it.
@@ -135,8 +136,10 @@ func (p *Plan) report() {
 	for _, remark := range found.Remarks {
 		r.Remarks = append(r.Remarks, FieldRemark{Field: fieldName(remark.Field), Remark: remark.Text})
 	}
-	if p.table.Values == "text" && slices.ContainsFunc(p.Row().Fields, func(f columns.Field) bool { return strings.EqualFold(f.Name, "value") }) {
-		r.Remarks = append(r.Remarks, FieldRemark{Field: "value", Remark: "gets a column that ends with __2, since the column value has the older records' text"})
+	for _, f := range p.Row().Fields {
+		if why := p.whyTaken(f.Name); why != "" {
+			r.Remarks = append(r.Remarks, FieldRemark{Field: f.Name, Remark: "gets a column that ends with __2, since " + why})
+		}
 	}
 	for _, c := range found.Retyped {
 		p.reportRetyped(c.Field, c.From, c.To, c.Rival)
@@ -145,6 +148,17 @@ func (p *Plan) report() {
 	if r.Sample.WithSchema > 0 && p.o.Subject != "" {
 		p.warn("%d sampled records name or carry their schema. The table decodes only those of this subject, and the others get a kafka_error", r.Sample.WithSchema)
 	}
+}
+
+// whyTaken says why a field at the top cannot have a column of its own name. It is empty if nothing speaks against that.
+func (p *Plan) whyTaken(field string) string {
+	switch {
+	case p.hasText && strings.EqualFold(field, "value"):
+		return "the column value has the older records' text"
+	case iceberg.IsOwnName(field):
+		return "a table keeps that name for itself"
+	}
+	return ""
 }
 
 func (p *Plan) reportRetyped(field, from, to, rival string) {
@@ -157,8 +171,14 @@ func (p *Plan) reportRetyped(field, from, to, rival string) {
 	if p.olderColumns {
 		effect = "Newer values go into a further column whose name ends with __2 or the next number. Query both."
 	}
+
+	isColumn := slices.ContainsFunc(p.Row().Fields, func(f columns.Field) bool { return f.Name == field })
+	if why := p.whyTaken(field); why != "" && isColumn {
+		effect += " But this field's columns begin with name__2 and name__3, since " + why + "."
+	}
 	if rival != "" {
-		effect += fmt.Sprintf(" But name__2 may have the values of the field %q, whose columns are named alike: take the column that this change adds in `thermocline table describe`.", rival)
+		effect += fmt.Sprintf(" But name or name__2 may have the values of the field %q, whose columns are named alike. "+
+			"`thermocline table describe` lists them, and the further one is that which this change adds.", rival)
 	}
 
 	if p.table.Mode == settings.ModeDebezium && p.found.Envelopes {

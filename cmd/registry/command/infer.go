@@ -75,7 +75,7 @@ func (o *inferOptions) run(cmd *cobra.Command, args []string) error {
 		Topic: args[0], Subject: o.subject, Mode: o.mode,
 		Unfit: func(ctx context.Context, id kadm.TopicID) (jsontable.Rows, error) {
 			rows, err := console.UnfitRows(ctx, o.http, &o.cluster.Security, args[0], id)
-			return jsontable.Rows{Values: rows.Values, OlderColumns: rows.OlderColumns}, err
+			return jsontable.Rows{Values: rows.Values, OlderColumns: rows.OlderColumns, HasText: rows.HasText}, err
 		},
 	})
 	if err != nil {
