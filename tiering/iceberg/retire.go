@@ -70,11 +70,12 @@ func (t *Table) HasTaken(id int, f columns.Field) bool {
 	return slices.Contains(t.Schema().mapping.Origins[id].Names, identity(f))
 }
 
-// releaseNames returns the columns with other names for the retired ones that have the name of a wanted field.
+// releaseNames returns the columns with other names for the retired ones whose names a wanted field needs.
 func (e *evolution) releaseNames(have, want []columns.Field) []columns.Field {
-	for at, column := range have {
+	before := have
+	for at, column := range before {
 		o := e.origins[column.ID]
-		needsName := func(f columns.Field) bool { return strings.EqualFold(columnName(f.Name, isNameCharacter), column.Name) }
+		needsName := func(f columns.Field) bool { return hasNameOf(column, f) || e.standsFor(before, column, f) }
 		if !o.Retired || !slices.ContainsFunc(want, needsName) {
 			continue
 		}
@@ -87,6 +88,21 @@ func (e *evolution) releaseNames(have, want []columns.Field) []columns.Field {
 		e.changed = true
 	}
 	return have
+}
+
+func hasNameOf(column, f columns.Field) bool {
+	return strings.EqualFold(columnName(f.Name, isNameCharacter), column.Name)
+}
+
+// standsFor tells whether queries know a field by a numbered column, since its own name was taken. That is not so for
+// the column in which version 0.3.0 has put a second type.
+func (e *evolution) standsFor(all []columns.Field, column, f columns.Field) bool {
+	isOfField := func(c columns.Field) bool { return slices.Contains(e.origins[c.ID].Names, identity(f)) }
+	isFirst := func(c columns.Field) bool {
+		return hasNameOf(c, f) && (isOfField(c) || len(e.origins[c.ID].Names) == 0)
+	}
+
+	return isOfField(column) && !e.origins[column.ID].Renamed && !slices.ContainsFunc(all, isFirst)
 }
 
 // freeSuffixed is freeName for a name that must not be shortened.

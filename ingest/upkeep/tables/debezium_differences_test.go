@@ -147,14 +147,38 @@ func TestASecondSnapshotWithoutAKeyIsNamed(t *testing.T) {
 
 func TestAColumnWithTwoTypesInSeveralTablesIsNamed(t *testing.T) {
 	t.Parallel()
-	db := shop(t, 1, func(db *database) { db.columns[0].name = "__dbz__physicalTableIdentifier" })
-	db.columns[1].kind = "string"
-	for id := range db.data {
-		db.set(id, jsonObject{"amount": "some"})
-	}
+	for _, name := range []string{"amount", "net amount", "_deleted"} {
+		db := shop(t, 1, func(db *database) { db.columns[0].name, db.columns[1].name = "__dbz__physicalTableIdentifier", name })
+		db.columns[1].kind = "string"
+		for id := range db.data {
+			db.set(id, jsonObject{name: "some"})
+		}
 
-	if said := kindsOf(db.catchUp().Differences(db.topic)); said != "column-split:amount" {
-		t.Errorf("found the differences %q", said)
+		if said := kindsOf(db.catchUp().Differences(db.topic)); said != "column-split:"+name {
+			t.Errorf("%s: found the differences %q", name, said)
+		}
+	}
+}
+
+func TestANumberedColumnPassesItsNameOn(t *testing.T) {
+	t.Parallel()
+	for name, column := range map[string]string{"_deleted": "_deleted__2", "a-b": "a_b__2"} {
+		db := newDatabase(t, 1, dbColumn{"a b", "int32"}, dbColumn{name, "int32"})
+		db.set(1, jsonObject{name: 7})
+		db.catchUp()
+
+		db.columns[2].kind = "string"
+		db.set(2, jsonObject{name: "new"})
+		db.catchUp()
+		db.set(3, jsonObject{name: "newer"})
+
+		var found []string
+		for _, row := range db.selectAll(db.catchUp()) {
+			found = append(found, row[column]+" "+row[column+"__dropped"])
+		}
+		if slices.Sort(found); !slices.Equal(found, []string{"<nil> 7", "new <nil>", "newer <nil>"}) {
+			t.Errorf("expected the new values in %s, and the former one in %[1]s__dropped, found %q", column, found)
+		}
 	}
 }
 
@@ -476,7 +500,9 @@ func TestMendingGivesARetypedColumnItsName(t *testing.T) {
 
 		db.upgrade()
 		db.snapshot()
-		if rows := lines(db.selectAll(db.catchUp())); strings.Count(rows, "amount:some") != 30 {
+
+		// Queries that were written for the older table may name amount__2.
+		if rows := lines(db.selectAll(db.catchUp())); strings.Count(rows, "amount:some") != 30 || !strings.Contains(rows, "amount__2:") {
 			t.Errorf("with expired records = %v: found\n%s", expires, rows)
 		}
 	}

@@ -128,7 +128,11 @@ func (r *Reader) noteSplit(b *binding) {
 
 	for i, id := range b.ids {
 		name := b.fields[i].Name
-		isOther := func(c columns.Field) bool { return c.Name == name && !slices.Contains(b.ids, c.ID) && c.ID != id }
+		isOther := func(c columns.Field) bool {
+			retired, _ := r.table.Retired(c.ID)
+			hasField := c.Name == name || !retired && r.table.HasTaken(c.ID, b.fields[i])
+			return hasField && !slices.Contains(b.ids, c.ID) && c.ID != id
+		}
 		isNoted := func(d Difference) bool { return d.Kind == Split && d.Column == name }
 
 		if slices.ContainsFunc(typed, isOther) && !slices.ContainsFunc(r.source.Noted, isNoted) {
