@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -161,6 +162,8 @@ func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
 
 func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion) error {
 	began := time.Now()
+	_ = p.askCopyOfOtherSite(cmd.Context(), promotion) // Planned refuses, unless an earlier run has closed the old site already.
+
 	plan, partitions, err := promotion.Planned(cmd.Context(), p.timeout)
 	if err != nil {
 		return err
@@ -260,21 +263,25 @@ func (p *promoting) checkLost(ctx context.Context, plan *restore.Plan, say func(
 // promotion. That is often the lost site's store, so one that does not respond is no obstacle.
 // With --force it looks too, since the promotion must skip that site's offsets.
 func (p *promoting) checkNoOtherSite(ctx context.Context, promotion *restore.Promotion) error {
-	err := promotion.CheckNoOtherSite(ctx)
-	if err == nil {
-		err = p.askCopy(ctx, promotion.CheckNotPromoted)
-	}
-
-	if errors.Is(err, restore.ErrReplaced) {
-		if p.force {
-			return nil
-		}
+	// Each store may tell of another site, so all are asked.
+	err := cmp.Or(promotion.CheckNoOtherSite(ctx), p.askCopyOfOtherSite(ctx, promotion))
+	if err != nil && !p.force {
 		return fmt.Errorf("%w. If that site is lost too, add --force, and name its store with --old-store once that is back. Nothing was changed", err)
 	}
+	return ctx.Err()
+}
+
+// askCopyOfOtherSite fails only with restore.ErrReplaced.
+func (p *promoting) askCopyOfOtherSite(ctx context.Context, promotion *restore.Promotion) error {
+	err := p.askCopy(ctx, promotion.CheckNotPromoted)
+	if errors.Is(err, restore.ErrReplaced) {
+		return err
+	}
+
 	if err != nil && ctx.Err() == nil {
 		promotion.Say("it is not known whether the store of store.copy.url was promoted too. If it was, name it with --old-store once it is back: %v", err)
 	}
-	return ctx.Err()
+	return nil
 }
 
 func (p *promoting) print(cmd *cobra.Command, report *returning) error {

@@ -70,17 +70,31 @@ func TestASecondSiteSkipsTheOffsetsOfTheOneThatItsFileNames(t *testing.T) {
 	first := anotherCopy()
 	mustCLI(t, "", "promote", "--store", first, "--force", fmt.Sprint("--skip-offsets=", firstSkip))
 
-	for _, command := range []string{
-		"promote --force",
-		"promote --dry-run",
-		"restore --skip-offsets --dry-run",
-		"restore --skip-offsets --dry-run --ignore-promotion",
-	} {
+	anotherFile := func() string {
 		file := filepath.Join(t.TempDir(), "broker.yaml")
 		if err := os.WriteFile(file, fmt.Appendf(nil, "store.url: %s\nstore.copy.url: %s\n", anotherCopy(), first), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		out := mustCLI(t, "", append(strings.Fields(command), "--config", file, "-o", "json")...)
+		return file
+	}
+
+	_, err := execute(t, "", "promote", "--config", anotherFile(), "--planned", "--old-store", anotherCopy(), "--timeout", "1s")
+	if err == nil || !strings.Contains(err.Error(), "was replaced") {
+		t.Errorf("expected --planned to be refused, found %v", err)
+	}
+
+	// The old store may tell of a site that has skipped less.
+	told := anotherCopy()
+	mustCLI(t, "", "promote", "--store", told, "--force")
+
+	for _, command := range []string{
+		"promote --force",
+		"promote --dry-run --old-store " + told,
+		"promote --dry-run",
+		"restore --skip-offsets --dry-run",
+		"restore --skip-offsets --dry-run --ignore-promotion",
+	} {
+		out := mustCLI(t, "", append(strings.Fields(command), "--config", anotherFile(), "-o", "json")...)
 
 		var report returning
 		if err := json.Unmarshal([]byte(out), &report); err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/tiering/format"
@@ -78,8 +77,8 @@ func claimantOf(store object.Store, newest *format.Cut) claimant {
 	return claimant{store: store, cluster: newest.Cluster, owner: newest.Owner}
 }
 
-// handoverInCopy asks the store of store.copy.url about the cluster of a store's newest checkpoint.
-func handoverInCopy(ctx context.Context, store, copied object.Store) (*storecopy.Handover, error) {
+// askAbout asks a store about the cluster of another one's newest checkpoint.
+func askAbout(ctx context.Context, store, asked object.Store) (*successor, error) {
 	cluster, _, err := marker.Cluster(ctx, store)
 	if err != nil {
 		return nil, err
@@ -90,19 +89,22 @@ func handoverInCopy(ctx context.Context, store, copied object.Store) (*storecopy
 	}
 
 	c := claimant{store: store, cluster: cluster, owner: owners[0], former: owners[1:]}
-	h, err := c.otherIn(ctx, copied)
-	if h == nil && err == nil { // An empty place says nothing.
-		_, _, err = marker.Cluster(ctx, copied)
+	s, err := c.successorIn(ctx, asked)
+	if s == nil && err == nil { // An empty place says nothing.
+		_, _, err = marker.Cluster(ctx, asked)
 	}
-	return h, err
+	return s, err
 }
 
 // LearnOfPromotion looks into a cluster's copy before the cluster is restored. If that was promoted, it tells the
 // cluster's store, as its brokers would have done.
 func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
-	h, err := handoverInCopy(ctx, store, copied)
-	if h == nil {
+	s, err := askAbout(ctx, store, copied)
+	if s == nil {
 		return err
+	}
+	if s.handover == nil {
+		return promotedCopyError(s)
 	}
 
 	cluster, _, err := marker.Cluster(ctx, store)
@@ -111,69 +113,77 @@ func LearnOfPromotion(ctx context.Context, store, copied object.Store) error {
 	}
 	newest, err := newestHead(ctx, store, cluster)
 	if newest == nil {
-		return cmp.Or(err, promotedCopyError(h))
+		return cmp.Or(err, promotedCopyError(s))
 	}
 
 	// Only a site's store is told. A copy has no brokers to stop.
 	secondCopy, err := isCopy(ctx, store, newest)
 	if secondCopy || err != nil {
-		return cmp.Or(err, promotedCopyError(h))
+		return cmp.Or(err, promotedCopyError(s))
 	}
-	return h.WriteOver(ctx, store, cluster, newest.Owner)
+	return s.handover.WriteOver(ctx, store, cluster, newest.Owner)
 }
 
 // AllowForPromotionIn looks into a cluster's copy too, and changes nothing. If that was promoted, a plan counts as
 // replaced, and skips that site's offsets too.
-func (o *Options) AllowForPromotionIn(ctx context.Context, copied object.Store) (err error) {
-	o.successor, err = handoverInCopy(ctx, o.Store, copied)
+func (o *Options) AllowForPromotionIn(ctx context.Context, copied object.Store) error {
+	s, err := askAbout(ctx, o.Store, copied)
+	o.successors = append(o.successors, nonNil(s)...)
 	return err
 }
 
-func promotedCopyError(h *storecopy.Handover) error {
-	return fmt.Errorf("%w at %s, by the one with the store %s, as the store of store.copy.url tells. To go back, copy that one here, and run `thermocline promote --planned`",
-		ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
+// nonNil leaves out the stores that tell of none.
+func nonNil(all ...*successor) []*successor {
+	return slices.DeleteFunc(all, func(s *successor) bool { return s == nil })
 }
 
-// otherPromotion returns that one's handover, or nil. An old store that does not respond holds nothing up.
-func (p *Promotion) otherPromotion(ctx context.Context) *storecopy.Handover {
-	other, err := p.otherInOld(ctx)
-	if err != nil {
+func promotedCopyError(s *successor) error {
+	return fmt.Errorf("%w %s, as the store of store.copy.url tells. To go back, copy that one here, and run `thermocline promote --planned`", ErrReplaced, s)
+}
+
+// otherPromotions returns what the old store and the copy itself tell. An old store that does not respond holds nothing up.
+func (p *Promotion) otherPromotions(ctx context.Context) []*successor {
+	var inOld *successor
+	err := p.askOld(ctx, func(ctx context.Context) (err error) {
+		inOld, err = askAbout(ctx, p.Copy, p.Old)
+		return err
+	})
+	if err != nil && inOld == nil {
 		p.warnOnce("the old store does not tell whether another copy was promoted. If one was, both sites may give out the same offsets: %v", err)
 	}
-	if other != nil {
-		return other
-	}
 
-	other, err = p.claimant().otherHere(ctx)
+	here, err := p.claimant().otherHere(ctx)
 	if err != nil {
 		p.warnOnce("the copy does not tell whether another one was promoted. If one was, both sites may give out the same offsets: %v", err)
 	}
-	return other
+	return nonNil(inOld, successorBy(here))
 }
 
-func (p *Promotion) otherInOld(ctx context.Context) (*storecopy.Handover, error) {
+// askOld does nothing unless the old store responds.
+func (p *Promotion) askOld(ctx context.Context, ask func(context.Context) error) error {
 	if responds := p.checkOld(ctx) == nil; !responds {
-		return nil, nil
+		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, oldStoreWithin)
+	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
 	defer cancel()
 
-	return p.claimant().otherIn(ctx, p.Old)
+	return ask(ctx)
 }
 
 // CheckNoOtherSite fails with ErrReplaced if a store says that another copy was promoted.
 func (p *Promotion) CheckNoOtherSite(ctx context.Context) error {
-	other := p.otherPromotion(ctx)
-	if other == nil {
+	others := p.otherPromotions(ctx)
+	if len(others) == 0 {
 		return nil
 	}
-	return fmt.Errorf("the source of %s: %w at %s, by the one with the store %s", p.Copy, ErrReplaced, other.At.UTC().Format(time.RFC3339), other.Store)
+	return fmt.Errorf("the source of %s: %w %s", p.Copy, ErrReplaced, others[0])
 }
 
-// CheckNotPromoted fails with ErrReplaced if a store tells of the promotion of another copy. AfterLoss then skips that site's offsets too.
+// CheckNotPromoted fails with ErrReplaced if a store tells of the promotion of another copy.
+// AfterLoss then skips that site's offsets too, and Planned does not begin.
 func (p *Promotion) CheckNotPromoted(ctx context.Context, other object.Store) (err error) {
-	if p.sibling, err = handoverInCopy(ctx, p.Copy, other); p.sibling == nil {
+	if p.sibling, err = askAbout(ctx, p.Copy, other); p.sibling == nil {
 		return err
 	}
 	return promotedCopyError(p.sibling)
@@ -181,7 +191,11 @@ func (p *Promotion) CheckNotPromoted(ctx context.Context, other object.Store) (e
 
 // WarnOfOtherSite is for a promotion that has ended, and is about to take the place of the other one's handover.
 func (p *Promotion) WarnOfOtherSite(ctx context.Context) {
-	other, _ := p.otherInOld(ctx) // The fence mends or reports a handover that cannot be read.
+	var other *storecopy.Handover
+	_ = p.askOld(ctx, func(ctx context.Context) (err error) { // The fence mends or reports a handover that cannot be read.
+		other, err = p.claimant().otherIn(ctx, p.Old)
+		return err
+	})
 
 	// A copier that goes back writes one in this site's name.
 	if other == nil || other.Store == p.Copy.String() {
@@ -190,12 +204,16 @@ func (p *Promotion) WarnOfOtherSite(ctx context.Context) {
 
 	// The old store may be that site's own, which is fenced next.
 	if fenced, _ := other.DecidedIn(ctx, p.Old, p.cluster, p.owner); !fenced {
-		p.warnOf(other)
+		p.warnOf(successorBy(other))
 	}
 }
 
-func (p *Promotion) warnOf(other *storecopy.Handover) {
-	p.warnOnce("the copy %s was promoted too. That site takes writes until this command is given its store as --old-store", other.Store)
+func (p *Promotion) warnOf(other *successor) {
+	if other.handover == nil {
+		p.warnOnce("another copy was promoted too, as %s tells. The latest site of that history takes writes until this command is given its store as --old-store", other.toldBy)
+		return
+	}
+	p.warnOnce("the copy %s was promoted too. That site takes writes until this command is given its store as --old-store", other.handover.Store)
 }
 
 // warnOnce is for what a promotion finds each time it looks.

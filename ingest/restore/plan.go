@@ -50,8 +50,8 @@ type Options struct {
 	closedFor uint64
 	// unknownLives is how many restores and recoveries may have happened of which the store knows nothing.
 	unknownLives uint64
-	// successor is the handover of a site that has replaced the cluster, if another store tells of one.
-	successor *storecopy.Handover
+	// successors are what other stores tell of sites that have replaced the cluster.
+	successors []*successor
 	// jobsApart takes no job back for having read the output of another.
 	jobsApart bool
 }
@@ -166,12 +166,12 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.open(ctx, &o); err != nil {
 		return nil, err
 	}
-	successor, err := knownSuccessor(ctx, p, &o)
+	successors, err := knownSuccessors(ctx, p, &o)
 	if err != nil {
 		return nil, err
 	}
-	if successor != nil {
-		p.Replaced = replacedError(o.Store, successor)
+	if len(successors) > 0 {
+		p.Replaced = replacedError(o.Store, successors[0])
 		o.unknownLives += livesElsewhere
 	}
 	if err := m.assemble(ctx, &o); err != nil {

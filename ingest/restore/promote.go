@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,8 +54,8 @@ type Promotion struct {
 	done  bool
 	// skipped is how many offsets the promoted site skips, or 0 if that is not known.
 	skipped int64
-	// sibling is the handover that CheckNotPromoted has found, or nil.
-	sibling *storecopy.Handover
+	// sibling is what CheckNotPromoted has found, or nil.
+	sibling *successor
 	// warned are the warnings that were given.
 	warned []string
 	// unrepaired tells that a planned promotion has found damage which the old store has too.
@@ -132,13 +131,13 @@ func checkNotReplaced(ctx context.Context, store object.Store, newest *format.Cu
 	if copied, err := isCopy(ctx, store, newest); copied || err != nil {
 		return err
 	}
-	return replacedError(store, h)
+	return replacedError(store, successorBy(h))
 }
 
-func replacedError(store object.Store, h *storecopy.Handover) error {
-	return fmt.Errorf("%s: %w at %s, by the one with the store %s. To go back, copy that here with `thermocline store copy`, and run `thermocline promote --planned`. "+
+func replacedError(store object.Store, by *successor) error {
+	return fmt.Errorf("%s: %w %s. To go back, copy that here with `thermocline store copy`, and run `thermocline promote --planned`. "+
 		"If that site is lost too, `thermocline restore --ignore-promotion --skip-offsets` brings this one back as it was then",
-		store, ErrReplaced, h.At.UTC().Format(time.RFC3339), h.Store)
+		store, ErrReplaced, by)
 }
 
 // isCopy tells whether a copier has written a store's newest checkpoint. A damaged state says nothing of that.
@@ -190,11 +189,11 @@ func (p *Promotion) AfterLoss(ctx context.Context) (plan *Plan, partitions []Ret
 
 // Options are those with which AfterLoss reads the copy. It warns if another one was promoted.
 func (p *Promotion) Options(ctx context.Context) Options {
-	other := cmp.Or(p.otherPromotion(ctx), p.sibling)
-	if other != nil {
+	others := append(p.otherPromotions(ctx), nonNil(p.sibling)...)
+	for _, other := range others {
 		p.warnOf(other)
 	}
-	return Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy, successor: other}
+	return Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy, successors: others}
 }
 
 func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Returning, error) {
@@ -202,13 +201,13 @@ func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Retur
 	if err != nil {
 		return nil, nil, err
 	}
-	if p.skipped, err = plan.SkipOffsets(ctx, o, p.Skip); err != nil {
+	if p.skipped, err = p.skipOffsets(ctx, plan, o); err != nil {
 		return nil, nil, err
 	}
 
 	// Another promotion's handover fences the old site meanwhile. It is replaced last, since a second run needs it too.
 	// That does not hold for a sibling's, which is in a third store.
-	first := o.successor == nil || o.successor == p.sibling
+	first := len(o.successors) == 0 || o.successors[0] == p.sibling
 	if first {
 		if err := p.Fence(ctx); err != nil {
 			return nil, nil, err
@@ -220,6 +219,21 @@ func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Retur
 		err = p.Fence(ctx)
 	}
 	return plan, partitions, err
+}
+
+// skipOffsets skips no less than a run that was cut off. That one may have known of another promotion,
+// whose handover its own has replaced since.
+func (p *Promotion) skipOffsets(ctx context.Context, plan *Plan, o Options) (int64, error) {
+	count, err := plan.SkipOffsets(ctx, o, p.Skip)
+	if err != nil || p.Skip != SkipAuto {
+		return count, err
+	}
+
+	earlier, err := p.handover(ctx)
+	if !earlier.Final() || earlier.Skipped <= count {
+		return count, err
+	}
+	return plan.SkipOffsets(ctx, o, earlier.Skipped)
 }
 
 // carry records how far each partition goes, and writes the checkpoint that the new site is founded from.

@@ -129,6 +129,11 @@ func checkNoOtherPromotion(ctx context.Context, p *Promotion, newest *format.Cut
 		return err
 	}
 
+	// The old site may not have heard of it, and takes writes beside that site.
+	if others := append(p.otherPromotions(ctx), nonNil(p.sibling)...); len(others) > 0 {
+		return fmt.Errorf("the source of %s: %w %s. Go on from that site, or undo its promotion if that was a mistake. Nothing was changed", p.Copy, ErrReplaced, others[0])
+	}
+
 	other, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
 	if other.Closes() && (own == nil || other.Token != own.Token) {
 		return fmt.Errorf("a planned promotion of the copy %s has begun: let it end, or run `thermocline promote --cancel` with that copy as --store", other.Store)

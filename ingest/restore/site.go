@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/object"
@@ -60,11 +59,12 @@ func inheritedRows(p *Plan, sameSite bool) ([]metadata.Row, error) {
 	return metadata.WithoutClusterSetting(cutRows(p.Cut), settings.Drained)
 }
 
-// knownSuccessor returns the handover of the site that has replaced a plan's cluster, or nil.
-func knownSuccessor(ctx context.Context, p *Plan, o *Options) (*storecopy.Handover, error) {
-	if o.successor != nil {
-		return o.successor, nil
+// knownSuccessors returns what each store tells of sites that have replaced a plan's cluster.
+// They can tell of different ones, so the plan's own store is always asked.
+func knownSuccessors(ctx context.Context, p *Plan, o *Options) ([]*successor, error) {
+	here, err := claimantOf(o.Store, p.newest).otherHere(ctx)
+	if err != nil && len(o.successors) == 0 {
+		return nil, err
 	}
-
-	return claimantOf(o.Store, p.newest).otherHere(ctx)
+	return append(nonNil(successorBy(here)), o.successors...), nil
 }

@@ -81,21 +81,18 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 	return count, nil
 }
 
-// offsetsElsewhere is how many the site that has replaced a cluster may have skipped, and given out since.
-func offsetsElsewhere(ctx context.Context, p *Plan, o *Options) (int64, error) {
-	h, err := knownSuccessor(ctx, p, o)
-	if h == nil {
+// offsetsElsewhere is how many the sites that have replaced a cluster may have skipped, and given out since.
+func offsetsElsewhere(ctx context.Context, p *Plan, o *Options) (most int64, _ error) {
+	successors, err := knownSuccessors(ctx, p, o)
+	if err != nil {
 		return 0, err
 	}
-	if h.Skipped > 0 {
-		return h.Skipped + OffsetsToSkip(h.At), nil
-	}
 
-	// Release 0.3.0 went by the age of its copy, and rounded up. No copy is older than the cluster.
 	cluster, err := metadata.CutCluster(cutRows(p.newest))
-	seconds := int64(max(h.At.Sub(cluster.Created), 0) / time.Second)
-	atMost := min(2*skipLeast+seconds*skipPerSecond, SkipMax)
-	return atMost + OffsetsToSkip(h.At), err
+	for _, s := range successors {
+		most = max(most, s.offsets(cluster.Created, p.CompleteUntil))
+	}
+	return most, err
 }
 
 // KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead

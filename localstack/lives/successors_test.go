@@ -1,0 +1,200 @@
+package lives
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+)
+
+// This file has stores that tell of several promotions, or of one whose handover they lack.
+
+// largeSkip is far beyond what a promotion chooses in these tests.
+const largeSkip = 50_000_000_000
+
+// promoteFar promotes a copy with largeSkip. old may be nil.
+func (s scene) promoteFar(copied, old object.Store) {
+	p := s.open(copied, old)
+	p.Skip = largeSkip
+
+	_, _, _, err := p.AfterLoss(s.ctx)
+	s.must(err)
+	s.sleep(time.Second)
+}
+
+func (s scene) newCopyOf(source object.Store) *bucket {
+	copied := &bucket{Store: memory.New(memory.Options{}), life: s.life}
+	s.must(s.round(restore.CopyOptions{From: source, To: copied.Store}))
+	return copied
+}
+
+// expectSkipBeyond checks that a store as store.copy.url stops a promotion, which then leaves room for so many offsets.
+func (s scene) expectSkipBeyond(p *restore.Promotion, asked object.Store, otherSkip int64) {
+	s.t.Helper()
+	s.expect(p.CheckNotPromoted(s.ctx, asked), restore.ErrReplaced, "store.copy.url")
+
+	_, _, skipped, err := p.AfterLoss(s.ctx)
+	s.must(err)
+
+	if room := restore.OffsetsToSkip(time.Now()); skipped < otherSkip+room || skipped > otherSkip+3*room {
+		s.failf("expected a skip of %d, and room for %d to %d more, found %d", otherSkip, room, 3*room, skipped)
+	}
+}
+
+func TestAPromotionAllowsForTheSitesOfBothStores(t *testing.T) {
+	inScene(t, func(s scene) {
+		second, _ := s.promoteOneOfTwo()
+		third := s.duplicate(second)
+		s.promoteFar(second.Store, nil)
+
+		s.expectSkipBeyond(s.open(third.Store, s.bucket.Store), second.Store, largeSkip)
+	})
+}
+
+func TestARestoreAllowsForTheSitesOfBothStores(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		near, far := s.newCopyOf(s.bucket.Store), s.newCopyOf(s.bucket.Store)
+		s.promote(near)
+		s.promoteFar(far.Store, s.bucket.Store)
+
+		o := restore.Options{Store: s.bucket.Store, IgnorePromotion: true}
+		s.must(o.AllowForPromotionIn(s.ctx, near.Store))
+		plan, err := restore.Look(s.ctx, o)
+		s.must(err)
+
+		skipped, err := plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
+		if s.must(err); skipped <= largeSkip {
+			s.failf("expected a skip of more than %d, found %d", largeSkip, skipped)
+		}
+	})
+}
+
+func TestAPromotionAllowsForAChainOfOthers(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		first, stale := s.newCopyOf(s.bucket.Store), s.newCopyOf(s.bucket.Store)
+		s.promoteFar(first.Store, nil)
+
+		// A copy of the promoted site has no handover.
+		next := s.newCopyOf(first.Store)
+		s.expectSkipBeyond(s.open(s.duplicate(stale).Store, nil), next.Store, largeSkip)
+		s.expect(restore.LearnOfPromotion(s.ctx, s.bucket.Store, next.Store), restore.ErrReplaced, "history")
+
+		// What a copy has in its own history is no other site's.
+		s.must(s.open(next.Store, nil).CheckNotPromoted(s.ctx, first.Store))
+		s.must(restore.LearnOfPromotion(s.ctx, first.Store, next.Store))
+
+		staleOfFirst := s.duplicate(next)
+		s.promoteFar(next.Store, first.Store)
+		s.expectSkipBeyond(s.open(staleOfFirst.Store, nil), next.Store, largeSkip)
+
+		for _, asked := range []*bucket{first, next} {
+			s.expectSkipBeyond(s.open(s.duplicate(stale).Store, nil), asked.Store, 2*largeSkip)
+		}
+	})
+}
+
+func TestCopiesFromBeforeAndAfterARestoreKnowOfEachOthersPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		before := s.newCopyOf(s.bucket.Store)
+		s.restoreIn(s.bucket.Store, restore.Options{})
+		after := s.newCopyOf(s.bucket.Store)
+
+		for _, pair := range [][2]*bucket{{before, after}, {after, before}} {
+			promoted := s.duplicate(pair[0])
+			s.promoteFar(promoted.Store, nil)
+
+			s.expectSkipBeyond(s.open(s.duplicate(pair[1]).Store, nil), promoted.Store, largeSkip)
+			s.expect(s.open(pair[1].Store, promoted.Store).CheckNoOtherSite(s.ctx), restore.ErrReplaced, "")
+
+			later := s.newCopyOf(promoted.Store)
+			s.expectSkipBeyond(s.open(s.duplicate(pair[1]).Store, nil), later.Store, largeSkip)
+		}
+	})
+}
+
+func TestAPlannedPromotionDoesNotBeginIfAnotherCopyTellsOfOne(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		promoted, second := s.newCopyOf(s.bucket.Store), s.newCopyOf(s.bucket.Store)
+		s.promote(promoted)
+
+		p := s.open(second.Store, s.bucket.Store)
+		s.expect(p.CheckNotPromoted(s.ctx, promoted.Store), restore.ErrReplaced, "")
+		_, _, err := p.Planned(s.ctx, time.Minute)
+		s.expect(err, restore.ErrReplaced, "Nothing was changed")
+
+		if keys := keysIn(s.bucket, "handovers/"); len(keys) > 0 {
+			s.failf("expected no request to close, found %v", keys)
+		}
+	})
+}
+
+func TestASecondRunSkipsNoLessThanTheOneThatWasCutOff(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		promoted, second := s.newCopyOf(s.bucket.Store), s.newCopyOf(s.bucket.Store)
+		s.promoteFar(promoted.Store, nil)
+
+		failing := faulty.New(second.Store, 1)
+		failing.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && strings.HasSuffix(op.Key, ".ends") {
+				return object.NewError("put", op.Key, object.ErrFull, nil)
+			}
+			return nil
+		})
+		p := s.open(failing, nil)
+		s.expect(p.CheckNotPromoted(s.ctx, promoted.Store), restore.ErrReplaced, "")
+		_, _, _, err := p.AfterLoss(s.ctx)
+		s.expect(err, object.ErrFull, "")
+
+		// The other site's store is out of reach now.
+		_, _, skipped, err := s.open(second.Store, nil).AfterLoss(s.ctx)
+		if s.must(err); skipped <= largeSkip {
+			s.failf("expected a skip of more than %d, found %d", largeSkip, skipped)
+		}
+	})
+}
+
+// A promotion that is cut off leaves Ends too, and its store may be named under another URL.
+func TestAPromotionDoesNotTakeItsOwnEndsForAnothers(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		copied := s.newCopyOf(s.bucket.Store)
+
+		failing := faulty.New(copied.Store, 1)
+		failing.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut && strings.Contains(op.Key, "/snapshots/") {
+				return object.NewError("put", op.Key, object.ErrFull, nil)
+			}
+			return nil
+		})
+		_, _, _, err := s.open(failing, nil).AfterLoss(s.ctx)
+		s.expect(err, object.ErrFull, "")
+
+		s.must(s.open(copied.Store, nil).CheckNotPromoted(s.ctx, elsewhere{copied.Store}))
+	})
+}
+
+func TestAPromotionAllowsForAHistoryThatCannotBeRead(t *testing.T) {
+	inScene(t, func(s scene) {
+		second, skipped := s.promoteOneOfTwo()
+
+		failing := faulty.New(s.to.Store, 1)
+		failing.SetHook(func(op faulty.Op) error {
+			if strings.HasSuffix(op.Key, ".ends") {
+				return object.NewError("get", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		// It counts as one more promotion, whose skip is not known.
+		s.expectSkipBeyond(s.open(second.Store, nil), failing, skipped+2*restore.OffsetsToSkip(time.Now()))
+	})
+}
