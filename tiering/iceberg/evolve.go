@@ -153,7 +153,7 @@ func (e *evolution) record(s Schema, record columns.Type) ([]columns.Field, *bin
 	want := fieldsOf(record)
 	free := slices.DeleteFunc(s.typedColumns(), func(at int) bool { return e.origins[s.Fields[at].ID].Retired })
 
-	fields, bound := e.fields(newLevel(e.releaseNames(s.Fields, want), free, metadataColumns), want)
+	fields, bound := e.fields(newLevel(e.releaseNames(s, want), free, metadataColumns), want)
 	return fields, &binding{fields: bound}
 }
 

@@ -65,17 +65,17 @@ func (t *Table) Retired(id int) (retired, renamed bool) {
 	return o.Retired, o.Renamed
 }
 
-// HasTaken tells whether a column with another name has been filled by a field.
+// HasTaken tells whether a field has filled a column. Their names do not: "net amount" fills net_amount, and so may a field of that name.
 func (t *Table) HasTaken(id int, f columns.Field) bool {
 	return slices.Contains(t.Schema().mapping.Origins[id].Names, identity(f))
 }
 
 // releaseNames returns the columns with other names for the retired ones whose names a wanted field needs.
-func (e *evolution) releaseNames(have, want []columns.Field) []columns.Field {
-	before := have
-	for at, column := range before {
+func (e *evolution) releaseNames(s Schema, want []columns.Field) []columns.Field {
+	have, typed := s.Fields, s.TypedColumns()
+	for at, column := range s.Fields {
 		o := e.origins[column.ID]
-		needsName := func(f columns.Field) bool { return hasNameOf(column, f) || e.standsFor(before, column, f) }
+		needsName := func(f columns.Field) bool { return hasNameOf(column, f) || e.standsFor(typed, column, f) }
 		if !o.Retired || !slices.ContainsFunc(want, needsName) {
 			continue
 		}
@@ -96,13 +96,13 @@ func hasNameOf(column, f columns.Field) bool {
 
 // standsFor tells whether queries know a field by a numbered column, since its own name was taken. That is not so for
 // the column in which version 0.3.0 has put a second type.
-func (e *evolution) standsFor(all []columns.Field, column, f columns.Field) bool {
+func (e *evolution) standsFor(typed []columns.Field, column, f columns.Field) bool {
 	isOfField := func(c columns.Field) bool { return slices.Contains(e.origins[c.ID].Names, identity(f)) }
 	isFirst := func(c columns.Field) bool {
 		return hasNameOf(c, f) && (isOfField(c) || len(e.origins[c.ID].Names) == 0)
 	}
 
-	return isOfField(column) && !e.origins[column.ID].Renamed && !slices.ContainsFunc(all, isFirst)
+	return isOfField(column) && !e.origins[column.ID].Renamed && !slices.ContainsFunc(typed, isFirst)
 }
 
 // freeSuffixed is freeName for a name that must not be shortened.

@@ -160,9 +160,36 @@ func TestAColumnWithTwoTypesInSeveralTablesIsNamed(t *testing.T) {
 	}
 }
 
+func TestSimilarNamesInSeveralTablesAreNoSplitColumn(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1, func(db *database) {
+		db.columns[0].name, db.columns[1].name = "__dbz__physicalTableIdentifier", "net amount"
+	})
+	db.renameColumn("net amount", "net_amount")
+	db.set(1, jsonObject{})
+
+	if said := kindsOf(db.catchUp().Differences(db.topic)); said != "several-tables" {
+		t.Errorf("found the differences %q", said)
+	}
+}
+
+func TestANewColumnDoesNotRetypeOneOfASimilarName(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1, asOlder, func(db *database) { db.columns[1].name = "net amount" })
+	db.upgrade()
+	db.addColumn("net_amount", "string", nil)
+	db.set(1, jsonObject{"net_amount": "some"})
+
+	if said := kindsOf(db.catchUp().Differences(db.topic)); said != "column-added:net_amount" {
+		t.Errorf("found the differences %q", said)
+	}
+}
+
 func TestANumberedColumnPassesItsNameOn(t *testing.T) {
 	t.Parallel()
-	for name, column := range map[string]string{"_deleted": "_deleted__2", "a-b": "a_b__2"} {
+	for name, column := range map[string]string{
+		"_deleted": "_deleted__2", "a-b": "a_b__2", "kafka_offset": "kafka_offset__2", "kafka_operation": "kafka_operation__2",
+	} {
 		db := newDatabase(t, 1, dbColumn{"a b", "int32"}, dbColumn{name, "int32"})
 		db.set(1, jsonObject{name: 7})
 		db.catchUp()
@@ -425,6 +452,33 @@ func TestANullOfNoKnownTypeDropsNoColumn(t *testing.T) {
 			}
 			db.followAdvice()
 		})
+	}
+}
+
+// The subject has two types for the name, so a null takes that of the column that was dropped last, whatever the table calls that.
+func TestANameIsUsedAgainWithItsTypeAndANullFirst(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"tax", "net tax", "_deleted"} {
+		db := newDatabase(t, 1, dbColumn{name, "string"})
+		db.converter = withoutSchemas
+		db.registerColumns(dbColumn{name, "int32"})
+		db.set(1, jsonObject{name: "seven"})
+
+		db.columns[1].kind = "int32"
+		db.set(1, jsonObject{name: 7})
+		db.dropColumn(name)
+		db.set(2, jsonObject{})
+
+		// The snapshot has the null of row 1 before the value of row 2.
+		db.addColumn(name, "int32", nil)
+		db.set(1, jsonObject{})
+		db.catchUp()
+		db.data[2][name] = 19
+		db.snapshot()
+
+		if said := kindsOf(db.catchUp().Differences(db.topic)); said != "" {
+			t.Errorf("%s: expected the snapshot to end all differences, found %q", name, said)
+		}
 	}
 }
 

@@ -130,8 +130,7 @@ func (r *Reader) noteSplit(b *binding) {
 		name := b.fields[i].Name
 		isOther := func(c columns.Field) bool {
 			retired, _ := r.table.Retired(c.ID)
-			hasField := c.Name == name || !retired && r.table.HasTaken(c.ID, b.fields[i])
-			return hasField && !slices.Contains(b.ids, c.ID) && c.ID != id
+			return !retired && r.table.HasTaken(c.ID, b.fields[i]) && !slices.Contains(b.ids, c.ID) && c.ID != id
 		}
 		isNoted := func(d Difference) bool { return d.Kind == Split && d.Column == name }
 
@@ -184,14 +183,14 @@ func (r *Reader) retireOlderTypes(h *shape) {
 	typed := r.table.Schema().TypedColumns()
 
 	for _, f := range h.all.fields {
-		at := slices.IndexFunc(typed, func(c columns.Field) bool { return c.Name == f.Name })
+		at := slices.IndexFunc(typed, func(c columns.Field) bool { return c.Name == f.Name && r.table.HasTaken(c.ID, f) })
 		if at < 0 || s.column(f.Name) >= 0 || r.table.Fits(typed[at].ID, f.Type) {
 			continue
 		}
 
 		for _, c := range typed {
 			retired, _ := r.table.Retired(c.ID)
-			if !retired && (c.Name == f.Name || r.table.HasTaken(c.ID, f)) {
+			if !retired && r.table.HasTaken(c.ID, f) {
 				r.retireID(c.ID)
 				s.Inherited = slices.DeleteFunc(s.Inherited, func(id int) bool { return id == c.ID })
 				s.Note(Retyped, f.Name, s.Newest)

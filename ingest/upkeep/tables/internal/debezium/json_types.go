@@ -69,7 +69,7 @@ func (r *Reader) formsOf(fields []columns.Field, row columns.Value) (forms []byt
 //
 // Without such a column it is a string, until a value shows better. If a null made no column, its record would seem to lack the field.
 func (r *Reader) presentForm(f columns.Field) fieldForm {
-	id, found := r.columnNamed(f.Name)
+	id, found := r.columnOf(f)
 	if !found {
 		return asString
 	}
@@ -82,14 +82,15 @@ func (r *Reader) presentForm(f columns.Field) fieldForm {
 	return asDeclared
 }
 
-// columnNamed also finds a dropped column that still has its name. Even a null must take that from it, or its values would pass as the new column's.
-func (r *Reader) columnNamed(name string) (id int, found bool) {
-	if at := r.source.column(name); at >= 0 {
+// columnOf also finds a dropped column that still has its name. Even a null must take that from it, or its values would pass as the new column's.
+func (r *Reader) columnOf(f columns.Field) (id int, found bool) {
+	if at := r.source.column(f.Name); at >= 0 {
 		return r.source.Columns[at].ID, true
 	}
 
 	for _, c := range r.table.Schema().Fields {
-		if retired, _ := r.table.Retired(c.ID); retired && c.Name == name {
+		retired, renamed := r.table.Retired(c.ID)
+		if retired && !renamed && r.table.HasTaken(c.ID, f) {
 			return c.ID, true
 		}
 	}
