@@ -245,6 +245,10 @@ func TestWidening(t *testing.T) {
 		{`{"a":1,"A":2}`, `{"a":0.5}`, "{A: long, a: double}", "[{a integer number 1}]", "[{a long double A}]"},
 		{`{"a":1}`, `{"a":0.5,"a__2":3}`, "{a: double, a__2: long}", "[{a integer number 1} {a__2  integer 1}]", "[{a long double a__2}]"},
 		{`{"a":{"b":1},"A":2}`, `{"a":{"b":0.5}}`, "{A: long, a: {b: double}}", "[{a.b integer number 1}]", "[{a.b long double }]"},
+
+		// A field without a name is not the whole value, and its column is called _.
+		{`{"":1}`, `{"":0.5}`, "{: double}", "[{(no name) integer number 1}]", "[{(no name) long double }]"},
+		{`{"":1,"#":2}`, `{"#":0.5}`, "{#: double, : long}", "[{# integer number 1}]", "[{# long double (no name)}]"},
 	} {
 		first := mustInfer(t, "", c.first)
 		later := mustInfer(t, first.Schema, c.later)

@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"cmp"
 	"slices"
 
 	"thermocline/metadata/schema/columns"
@@ -108,7 +109,7 @@ func rivalOf(name string, fields []columns.Field) string {
 	for _, f := range fields {
 		other := columnKey(f.Name)
 		if f.Name != name && (other == key || jsonread.WithoutNumber(other) == key) {
-			return f.Name
+			return cmp.Or(f.Name, noName)
 		}
 	}
 	return ""

@@ -25,7 +25,11 @@ type place struct {
 	silent bool
 }
 
+// noName stands for a field's empty name, since the empty path is that of the whole value.
+const noName = "(no name)"
+
 func (p place) below(step string, n *node) place {
+	step = cmp.Or(step, noName)
 	if p.path != "" && step != "[]" {
 		step = "." + step
 	}
