@@ -39,6 +39,23 @@ func TestRetentionWaitsAWeekForATable(t *testing.T) {
 	}
 }
 
+func TestTheWaitForATableEndsForEachExtentByItself(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	limits := Limits{Age: 1000, Bytes: -1, Ahead: -1}
+	w.create(k, limits)
+	for range 2 {
+		w.write(k, 100, w.unix(), w.unix())
+		w.seal()
+		w.pass(4 * day)
+	}
+
+	v, _ := w.set.View(k)
+	l := look{store: w.reader, limits: limits, now: w.unix(), view: &v, table: table{reached: func(int32) int64 { return 0 }}}
+	if err := l.run(t.Context()); err != nil || l.start != 2 {
+		t.Errorf("expected the log to begin at 2, found %d: %v", l.start, err)
+	}
+}
+
 // One request shortens the retention of a topic with a long history, and asks for a table that keeps it all.
 func TestANewTableGetsAWeekForOldRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
