@@ -15,17 +15,13 @@ import (
 	"thermocline/metadata/schema"
 )
 
-const avoidConflict = "mirror into a registry that has none of its own, or name the subject in --exclude-subjects"
+const avoidConflict = "mirror into a registry that has none of its own, or name the source's subject in --exclude-subjects"
 
 // same checks a version that both have. Two registries that each began at 1 may agree in all but the schema.
 func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
-	equal := sameText(theirs.Schema, ours.Schema)
-	if !equal {
-		var found client.Version
-		if err := s.target.Do(ctx, http.MethodPost, client.Path(theirs.Subject, "?deleted=true"), theirs.Schema, &found); orNone(err) != nil {
-			return err
-		}
-		equal = found.ID == ours.ID
+	equal, err := s.sameSchema(ctx, theirs.Subject, theirs, ours)
+	if err != nil {
+		return err
 	}
 
 	if !equal || ours.ID != theirs.ID {
@@ -34,8 +30,7 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 			ours.ID, theirs.ID, purgeAdvice(placeOf(theirs), ours.Deleted)))
 	}
 
-	// Clients carry the rules out, such as those that encrypt a field.
-	if !sameMembers(theirs.Metadata, ours.Metadata) || !sameMembers(theirs.RuleSet, ours.RuleSet) {
+	if !sameRules(theirs, ours) {
 		return stuck("the target has that schema with other metadata or rules: " + avoidConflict)
 	}
 
@@ -52,20 +47,38 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 
 // checkID fails if the target has another schema under the id of a version that it lacks. No round can copy that version.
 func (s *schemas) checkID(ctx context.Context, theirs client.Version) error {
-	var subjects []string
-	err := s.target.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas/ids/%d/subjects?deleted=true", theirs.ID), nil, &subjects)
-	if len(subjects) == 0 {
+	var places []schema.Place
+	err := s.target.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas/ids/%d/versions?deleted=true", theirs.ID), nil, &places)
+	if len(places) == 0 {
 		return orNone(err)
 	}
 
-	var found client.Version
-	if err := s.target.Do(ctx, http.MethodPost, client.Path(subjects[0], "?deleted=true"), theirs.Schema, &found); orNone(err) != nil {
+	ours, err := s.target.Get(ctx, versionPath(places[0])+"?deleted=true")
+	if err != nil {
+		return orNone(err)
+	}
+	equal, err := s.sameSchema(ctx, places[0].Subject, theirs, ours)
+	if err != nil || equal && sameRules(theirs, ours) {
 		return err
 	}
-	if found.ID != theirs.ID {
-		return stuck(fmt.Sprintf("the target has another schema with the id %d, in subject %s: %s", theirs.ID, subjects[0], avoidConflict))
+	return stuck(fmt.Sprintf("the target has another schema with the id %d, in subject %s, and would decode the source's records with that: %s",
+		theirs.ID, places[0].Subject, avoidConflict))
+}
+
+// sameSchema compares the source's schema with a version that the target has in subject.
+func (s *schemas) sameSchema(ctx context.Context, subject string, theirs, ours client.Version) (bool, error) {
+	if sameText(theirs.Schema, ours.Schema) {
+		return true, nil
 	}
-	return nil
+
+	var found client.Version
+	err := s.target.Do(ctx, http.MethodPost, client.Path(subject, "?deleted=true"), theirs.Schema, &found)
+	return found.ID == ours.ID, orNone(err)
+}
+
+// sameRules compares metadata and rules. Clients carry the rules out, such as those that encrypt a field.
+func sameRules(theirs, ours client.Version) bool {
+	return sameMembers(theirs.Metadata, ours.Metadata) && sameMembers(theirs.RuleSet, ours.RuleSet)
 }
 
 // withoutLayout takes the white space out of JSON. In Protobuf that can matter, as where a line ends a comment.

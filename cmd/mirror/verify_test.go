@@ -43,3 +43,24 @@ func TestASchemaWhoseIDIsTakenIsNotJustMissing(t *testing.T) {
 	m.source.expect("POST /subjects/b/versions "+intSchema, `"id":1,`)
 	m.expect(m.start(true), "not copied yet")
 }
+
+// A subject may have one text under several ids, which differ in their metadata or rules.
+func TestAnIDIsTakenByWhatIsUnderIt(t *testing.T) {
+	const withOwner = `{"schema":"\"int\"","metadata":{"properties":{"owner":"x"}}}`
+
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, `"id":1,`)
+	m.source.expect("POST /subjects/a/versions "+withOwner, `"id":2,`)
+	m.expect(m.start(false), "")
+	m.source.expect("POST /subjects/b/versions "+intSchema, `"id":1,`)
+	m.expect(m.start(true), "not copied yet")
+
+	must(t, m.subjects.exclude.Set("a"))
+	m.expect(m.start(true), "not copied yet")
+	m.expect(m.start(false), "")
+
+	m = newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, `"id":1,`)
+	m.target.expect("POST /subjects/own/versions "+withOwner, `"id":1,`)
+	m.expect(m.start(true), "another schema with the id 1")
+}
