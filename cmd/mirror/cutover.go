@@ -182,6 +182,7 @@ func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	s.checkStale(groups)
 	s.checkAhead(groups)
 	s.checkSetBack(groups)
+	m.checkDefaults(ctx, s)
 	m.checkRetention(ctx, s, groups)
 }
 

@@ -29,6 +29,8 @@ type survey struct {
 	sourceID string
 	// fromCoordinators and toCoordinators count the partitions of __consumer_offsets that each cluster shows.
 	fromCoordinators, toCoordinators int
+	// fromBrokers and toBrokers are those that each cluster lists as alive.
+	fromBrokers, toBrokers []int32
 }
 
 // topic is a topic of the source, and what the target has of it.
@@ -87,6 +89,7 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	}
 
 	s.sourceID = from.Cluster
+	s.fromBrokers, s.toBrokers = from.Brokers.NodeIDs(), to.Brokers.NodeIDs()
 	s.fromCoordinators = len(from.Topics[metadata.OffsetsTopic].Partitions)
 	s.toCoordinators = len(to.Topics[metadata.OffsetsTopic].Partitions)
 

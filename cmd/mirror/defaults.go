@@ -1,0 +1,111 @@
+package mirror
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
+)
+
+// Each broker describes a topic with its own defaults, even if it has no replica of it, and a survey asks any one.
+// If they differ, a copy may get a retention that has never held for the topic.
+
+// checkDefaults notes the settings for which a mirror's value depends on the broker that is asked.
+func (m *mirror) checkDefaults(ctx context.Context, s *survey) {
+	inSource := inheritors(s.mirrors, func(t *topic) config { return t.fromConfig })
+	m.source.compareDefaults(ctx, &s.troubles, "the source", s.fromBrokers, inSource)
+
+	inTarget := inheritors(s.mirrors, func(t *topic) config { return t.toConfig })
+	m.target.compareDefaults(ctx, &s.troubles, "the target", s.toBrokers, inTarget)
+}
+
+// inherited lists the settings that come from a broker's defaults, and would act on a copy.
+func (c config) inherited() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(c)), func(name string) bool {
+		row, known := settings.OfTopics.Lookup(name)
+		return c.own(name) || !known || row.Handling != settings.Honoured || aboutReplicas(name)
+	})
+}
+
+// inheritors picks a few topics that together inherit all that any of them does. Each broker is asked only about those.
+func inheritors(topics []*topic, configOf func(*topic) config) (picked []string) {
+	covered := map[string]bool{}
+	for _, t := range topics {
+		before := len(covered)
+		for _, name := range configOf(t).inherited() {
+			covered[name] = true
+		}
+		if len(covered) > before {
+			picked = append(picked, t.name)
+		}
+	}
+	return picked
+}
+
+// compareDefaults notes each setting that the topics inherit with different values from different brokers.
+func (c *cluster) compareDefaults(ctx context.Context, list *troubles, where string, brokers []int32, topics []string) {
+	if len(brokers) < 2 || len(topics) == 0 {
+		return
+	}
+
+	type inheritance struct{ topic, name string }
+	type answer struct {
+		broker int32
+		value  string
+	}
+	firsts := map[inheritance]answer{}
+	noted := map[string]bool{}
+
+	for _, broker := range brokers {
+		configs, err := c.configsAt(ctx, broker, topics)
+		if list.add(err, "the defaults of broker %d of %s", broker, where) {
+			continue
+		}
+
+		for _, topic := range topics {
+			for _, name := range configs[topic].inherited() {
+				value := configs[topic].value(name)
+				first, seen := firsts[inheritance{topic, name}]
+				if !seen {
+					firsts[inheritance{topic, name}] = answer{broker, value}
+				} else if value != first.value && !noted[name] {
+					noted[name] = true
+					list.add(stuck(fmt.Sprintf("its default is %q on broker %d, and %q on broker %d: give the brokers the same one, "+
+						"or set it there on each topic that inherits it, such as %s", first.value, first.broker, value, broker, topic)), "%s in %s", name, where)
+				}
+			}
+		}
+	}
+}
+
+// configsAt returns the settings of topics as one broker has them, in the target's terms.
+func (c *cluster) configsAt(ctx context.Context, broker int32, topics []string) (map[string]config, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, topic := range topics {
+		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic})
+	}
+	resp, err := c.raw.Broker(int(broker)).RetriableRequest(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+
+	configs := map[string]config{}
+	for _, r := range resp.(*kmsg.DescribeConfigsResponse).Resources {
+		if err := refusedWith(r.ErrorCode, r.ErrorMessage); err != nil {
+			return nil, fmt.Errorf("settings of %s: %w", r.ResourceName, err)
+		}
+
+		found := config{}
+		for _, one := range r.Configs {
+			found[one.Name] = kadm.Config{Key: one.Name, Value: one.Value, Source: one.Source}
+		}
+		found.translate()
+		configs[r.ResourceName] = found
+	}
+	return configs, nil
+}

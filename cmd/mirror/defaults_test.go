@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
+)
+
+// withDefaults is a cluster of three brokers. Each describes its topic t as describe says.
+func withDefaults(t *testing.T, id string, describe func(broker int32) kmsg.DescribeConfigsResponseResource) *cluster {
+	c, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.ClusterID(id), kfake.SeedTopics(1, "t"))
+	must(t, err)
+	t.Cleanup(c.Close)
+
+	c.ControlKey(kmsg.DescribeConfigs.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		r := describe(c.CurrentNode())
+		r.ResourceName = "t"
+		return &kmsg.DescribeConfigsResponse{Version: req.GetVersion(), Resources: []kmsg.DescribeConfigsResponseResource{r}}, nil, true
+	})
+
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()...))
+	must(t, err)
+	t.Cleanup(cl.Close)
+	return newCluster(cl)
+}
+
+func TestBrokersMustAgreeOnWhatATopicInherits(t *testing.T) {
+	const inherited, own = kmsg.ConfigSourceStaticBrokerConfig, kmsg.ConfigSourceDynamicTopicConfig
+
+	for _, test := range []struct {
+		where, name string
+		source      kmsg.ConfigSource
+		last        string // the value on the last broker; the others have -1
+		says        string
+	}{
+		{"source", "retention.ms", inherited, "5", `retention.ms in the source: its default is "-1" on broker 0, and "5" on broker 2`},
+		{"target", "retention.ms", inherited, "5", "retention.ms in the target"},
+		{"source", "message.timestamp.difference.max.ms", inherited, "5", "message.timestamp.after.max.ms in the source"},
+		{"source", "retention.bytes", inherited, "-2", ""},
+		{"source", "retention.ms", own, "5", ""},
+		{"source", "flush.ms", inherited, "5", ""},
+		{"source", "min.insync.replicas", inherited, "5", ""},
+	} {
+		var origin string
+		start := func(id string) *cluster {
+			return withDefaults(t, id, func(broker int32) (r kmsg.DescribeConfigsResponseResource) {
+				value := "-1"
+				if broker == 2 && id == test.where {
+					value = test.last
+				}
+				r.Configs = []kmsg.DescribeConfigsResponseResourceConfig{{Name: test.name, Value: &value, Source: test.source}}
+				if id == "target" {
+					r.Configs = append(r.Configs, kmsg.DescribeConfigsResponseResourceConfig{Name: settings.MirrorOf, Value: &origin, Source: own})
+				}
+				return r
+			})
+		}
+		m := &mirror{source: start("source"), target: start("target")}
+		must(t, m.Topics.Set("t"))
+
+		topics, err := m.source.ListTopics(t.Context())
+		must(t, err)
+		origin = "source/" + topics["t"].ID.String()
+
+		s := &survey{}
+		must(t, m.look(t.Context(), s))
+		m.checkReaders(t.Context(), s, nil)
+
+		found := s.first()
+		if (len(found) == 0) != (test.says == "") || len(found) > 0 && !(lasts(found[0]) && strings.Contains(found[0].Error(), test.says)) {
+			t.Errorf("%s in the %s: expected %q, found %v", test.name, test.where, test.says, found)
+		}
+	}
+}
+
+func TestABrokerThatDoesNotTellItsDefaultsIsWaitedFor(t *testing.T) {
+	source := withDefaults(t, "source", func(broker int32) (r kmsg.DescribeConfigsResponseResource) {
+		if broker == 1 {
+			r.ErrorCode = kerr.UnknownTopicOrPartition.Code
+		}
+		return r
+	})
+
+	s := &survey{}
+	source.compareDefaults(t.Context(), &s.troubles, "the source", []int32{0, 1, 2}, []string{"t"})
+	expectTrouble(t, s, "broker 1")
+}
+
+func TestFewTopicsStandForAllThatIsInherited(t *testing.T) {
+	var topics []*topic
+	for i, own := range []string{"retention.ms", "retention.ms", "cleanup.policy", "max.message.bytes"} {
+		c := config{"retention.ms": {}, "cleanup.policy": {}, "max.message.bytes": {}}
+		c[own] = kadm.Config{Source: kmsg.ConfigSourceDynamicTopicConfig}
+		topics = append(topics, &topic{name: fmt.Sprint(i), fromConfig: c})
+	}
+
+	if found := inheritors(topics, func(t *topic) config { return t.fromConfig }); !slices.Equal(found, []string{"0", "2"}) {
+		t.Errorf("expected the topics 0 and 2, found %v", found)
+	}
+}
