@@ -235,6 +235,11 @@ func (v *validator) checkRecords(b batch.Batch, config *settings.Topic) (batch.B
 		return nil, batch.Info{}, err // The server is closing, and the client retries.
 	}
 
+	// People close a topic to writes in this way. The gate would take 0 for no limit.
+	if config.MaxMessageBytes == 0 {
+		return nil, batch.Info{}, kafkaerr.New(kerr.MessageTooLarge, "the topic's max.message.bytes is 0, so it takes no records")
+	}
+
 	room := v.req.maxDecompressed() - v.decompressed
 	if room <= 0 {
 		return nil, batch.Info{}, kafkaerr.New(kerr.MessageTooLarge, "the request's batches are too large in all when decompressed")
