@@ -307,8 +307,12 @@ func TestProduceNamesNoSizeLimitThatDoesNotApply(t *testing.T) {
 		resp.Resources = []kmsg.DescribeConfigsResponseResource{{ResourceName: "seeded", ErrorCode: kerr.TopicAuthorizationFailed.Code}}
 		return resp, nil, true
 	})
-	_, err = execute(t, strings.Repeat("x", 2<<20), "produce", "seeded", "-b", b)
-	if !strings.Contains(fmt.Sprint(err), "max.message.bytes of seeded could not be read") {
-		t.Errorf("expected that the limit is unknown, found %v", err)
+
+	// The smaller record is within the assumed limit, and its batch is not.
+	for _, size := range []int{2 << 20, defaultMaxMessage - 10} {
+		_, err = execute(t, strings.Repeat("x", size), "produce", "seeded", "-b", b)
+		if !strings.Contains(fmt.Sprint(err), "max.message.bytes of seeded could not be read") {
+			t.Errorf("with %d bytes, expected that the limit is unknown, found %v", size, err)
+		}
 	}
 }

@@ -126,7 +126,7 @@ func (p *publisher) finish(read error) (err error) {
 	case len(p.failed) > 0:
 		first := p.failed[0]
 		err := fmt.Errorf("%d of %d records were acknowledged; %s was not%s: %w", p.acked, p.sent, first.at, others(len(p.failed)-1),
-			explained(first))
+			explained(first, p.rules))
 		return p.orInterrupted(err)
 	case p.stop.Err() != nil:
 		if p.sent == 0 {
@@ -158,9 +158,13 @@ func others(n int) string {
 
 // explained says why a record was refused, and what to do about the reasons that
 // people meet first.
-func explained(f failedEvent) error {
+func explained(f failedEvent, rules topicRules) error {
 	err := cli.Refused(f.err, "")
 	switch {
+	case errors.Is(f.err, kerr.MessageTooLarge) && rules.maxBytesAssumed:
+		// The client refuses a batch over the assumed limit with the same error as a broker.
+		return fmt.Errorf("%w: it has %d bytes, and its batch is larger than the topic's max.message.bytes, the brokers' wal.max.bytes or this command allows: %s",
+			err, f.size, rules.sizeLimit())
 	case errors.Is(f.err, kerr.MessageTooLarge):
 		// The record was within the limit that is known here, and the error does not tell which one its batch was over.
 		return fmt.Errorf("%w: it has %d bytes, and its batch is larger than the topic's max.message.bytes or the brokers' wal.max.bytes allows", err, f.size)
