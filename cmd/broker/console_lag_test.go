@@ -3,12 +3,15 @@ package broker
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"thermocline/cmd/console/api"
 	"thermocline/ingest/restore"
@@ -156,6 +159,16 @@ func TestTheConsoleSaysThatAStoppedBrokersLagsAreMissing(t *testing.T) {
 	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return !topic.LagsIncomplete })
 	awaitPage(w, "/groups", func(l api.Groups) bool { return !l.Partial })
 
+	// Of so many share groups, some have their coordinator on another broker.
+	offsets := kadm.Offsets{}
+	offsets.AddOffset("orders", 0, 0, -1)
+	for i := range 6 {
+		until(t, func() error {
+			altered, err := w.admin.AlterShareGroupOffsets(t.Context(), fmt.Sprint("workers-", i), offsets)
+			return errors.Join(err, altered.Error())
+		})
+	}
+
 	// While it is still listed, a request to it fails, which tells the same.
 	w.must(nil, w.brokers[2].Close())
 	until(t, func() error {
@@ -165,6 +178,6 @@ func TestTheConsoleSaysThatAStoppedBrokersLagsAreMissing(t *testing.T) {
 		}
 		return nil
 	})
-	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Partial })
+	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Partial && len(l.Groups) > 0 && l.Groups[0].Incomplete })
 	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return topic.LagsIncomplete })
 }

@@ -129,7 +129,7 @@ thermocline group lag GROUP says which.`,
 			}
 			return knownWords("--type", types, groupTypes)
 		},
-		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: o.run(func(cmd *cobra.Command, adm groupClient, _ []string) error {
 			listed, failed := listGroups(cmd.Context(), adm, cmd.ErrOrStderr(), coordinatorWithin)
 			out := []listedGroup{}
 			for _, g := range listed.Sorted() {
@@ -141,7 +141,7 @@ thermocline group lag GROUP says which.`,
 					out = append(out, l)
 				}
 			}
-			addLags(cmd.Context(), adm, out)
+			addLags(cmd.Context(), adm.Client, out)
 			err := o.output.Print(cmd, out, func(w io.Writer) error { return printList(w, out) })
 			return errors.Join(failed, err)
 		}),

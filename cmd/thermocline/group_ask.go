@@ -16,6 +16,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/cli/groups"
+	"thermocline/cmd/internal/grouplist"
 )
 
 const (
@@ -159,13 +160,14 @@ func askClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*group
 // listGroups asks every broker for its groups. The groups of a broker that died
 // are soon at others; one that still does not answer then is told of to w, and
 // is an error only if it is not the network that failed.
-func listGroups(ctx context.Context, adm *kadm.Client, w io.Writer, within time.Duration) (kadm.ListedGroups, error) {
+func listGroups(ctx context.Context, adm groupClient, w io.Writer, within time.Duration) (kadm.ListedGroups, error) {
 	var all kadm.ListedGroups
-	err := patiently(ctx, time.Now().Add(within), func() (err error) {
-		if all, err = adm.ListGroups(ctx); err != nil {
+	err := patiently(ctx, time.Now().Add(within), func() error {
+		list, err := grouplist.Ask(ctx, adm.kafka)
+		if all = list.Groups; err != nil {
 			return err
 		}
-		return checkCoordinators(ctx, adm)
+		return checkCoordinators(ctx, adm.Client, list)
 	})
 	var shards *kadm.ShardErrors
 	if err == nil || !errors.As(err, &shards) || shards.AllFailed {

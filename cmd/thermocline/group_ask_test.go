@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"net/netip"
 	"strings"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
+	"thermocline/metadata"
 )
 
 // controlled is a cluster whose answers a test can change.
@@ -95,10 +97,11 @@ func TestListNamesTheBrokerThatDoesNotAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.Close)
-	adm, err := kadm.NewOptClient(kgo.SeedBrokers(c.ListenAddrs()[0]), kgo.RetryTimeout(500*time.Millisecond))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.ListenAddrs()[0]), kgo.RetryTimeout(500*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
 	}
+	adm := groupClient{kadm.NewClient(cl), cl}
 	t.Cleanup(adm.Close)
 	c.ControlKey(int16(kmsg.ListGroups), func(kmsg.Request) (kmsg.Response, error, bool) {
 		c.KeepControl()
@@ -203,4 +206,67 @@ func TestALagSaysWhatItLeavesOut(t *testing.T) {
 	expect("group lag g", "lag 0 in 0 partitions; "+hidden)
 	expect("group lag", "g Empty 0 0 0 "+hidden)
 	expect("group describe g", "no offsets are committed in any topic that this user may describe")
+}
+
+func TestAListThatMissesASlotIsAskedForAgain(t *testing.T) {
+	c, adm, _ := controlled(t)
+
+	// The second slot is on its way to this broker during two requests.
+	asked := 0
+	c.ControlKey(kmsg.ListGroups.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
+		resp.UnknownTags.Set(metadata.ListedSlotsTag, []byte{1, 0})
+
+		if asked++; asked > 2 {
+			resp.UnknownTags.Set(metadata.ListedSlotsTag, []byte{1, 1})
+			resp.Groups = []kmsg.ListGroupsResponseGroup{{Group: "moved"}}
+		}
+		return resp, nil, true
+	})
+
+	if _, err := listGroups(t.Context(), adm, io.Discard, 0); !errors.Is(err, kerr.CoordinatorNotAvailable) {
+		t.Errorf("without time left, expected that groups may be missing, found %v", err)
+	}
+	if all, err := listGroups(t.Context(), adm, io.Discard, time.Minute); err != nil || len(all) != 1 {
+		t.Errorf("expected the group that has moved, found %v, %v", all, err)
+	}
+}
+
+func TestAListOfKafkaFailsWhileTheOffsetsTopicLacksALeader(t *testing.T) {
+	c, adm, b := controlled(t)
+	c.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp := req.ResponseKind().(*kmsg.MetadataResponse)
+		address := netip.MustParseAddrPort(b)
+		resp.Brokers = []kmsg.MetadataResponseBroker{{Host: address.Addr().String(), Port: int32(address.Port())}}
+		resp.Topics = []kmsg.MetadataResponseTopic{{
+			Topic: kmsg.StringPtr(metadata.OffsetsTopic), Partitions: []kmsg.MetadataResponseTopicPartition{{}, {Partition: 1, Leader: -1}},
+		}}
+		return resp, nil, true
+	})
+
+	if _, err := listGroups(t.Context(), adm, io.Discard, 0); err == nil || !strings.Contains(err.Error(), "1 of 2 partitions") {
+		t.Errorf("expected that groups may be missing, found %v", err)
+	}
+}
+
+func TestShareGroupsThatHangLeaveTheOtherLagsInAList(t *testing.T) {
+	c, adm, b := controlled(t)
+	mustCLI(t, numbers(1, 10), "produce", "seeded", "-q", "--partition", "0", "-b", b)
+	mustCLI(t, "", "group", "reset-offsets", "g", "--topic", "seeded:0", "--to-offset", "3", "-b", b)
+
+	// The time is up once the share group is asked for.
+	ctx, timeUp := context.WithCancel(t.Context())
+	defer timeUp()
+	c.ControlKey(kmsg.DescribeShareGroupOffsets.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		timeUp()
+		return nil, errors.New("no response"), true
+	})
+
+	listed := []listedGroup{{Group: "workers", Type: "share"}, {Group: "g", Type: "classic"}}
+	addLags(ctx, adm.Client, listed)
+	if share, classic := numberOrDash(listed[0].Lag), numberOrDash(listed[1].Lag); share != "-" || classic != "7" {
+		t.Errorf("expected the lags - and 7, found %s and %s", share, classic)
+	}
 }

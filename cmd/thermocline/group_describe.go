@@ -242,7 +242,7 @@ func (o *groupOptions) lagOnce(cmd *cobra.Command, adm groupClient, names []stri
 }
 
 func (o *groupOptions) lagOfAll(cmd *cobra.Command, adm groupClient) error {
-	listed, failed := listGroups(cmd.Context(), adm.Client, cmd.ErrOrStderr(), coordinatorWithin)
+	listed, failed := listGroups(cmd.Context(), adm, cmd.ErrOrStderr(), coordinatorWithin)
 	var names []string
 	for _, l := range listed.Sorted() {
 		if l.GroupType == "" || wanted(groupTypes, l.GroupType) {

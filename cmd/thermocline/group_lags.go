@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,27 +23,6 @@ func addLags(ctx context.Context, adm *kadm.Client, listed []listedGroup) {
 	ctx, cancel := context.WithTimeout(ctx, listLagsWithin)
 	defer cancel()
 
-	offsets := offsetsOfAll(ctx, adm, listed)
-	topics := kadm.TopicsSet{}
-	for _, o := range offsets {
-		topics.Merge(o.Partitions())
-	}
-	if len(topics) == 0 {
-		return
-	}
-
-	starts, ends, err := logBounds(ctx, adm, topics.Topics())
-	if err != nil {
-		return
-	}
-
-	for i, l := range listed {
-		listed[i].Lag = totalLag(offsets[l.Group], starts, ends)
-	}
-}
-
-// offsetsOfAll leaves out the groups whose offsets cannot be fetched.
-func offsetsOfAll(ctx context.Context, adm *kadm.Client, listed []listedGroup) map[string]groups.Offsets {
 	var sharing, committing []string
 	for _, l := range listed {
 		if l.Type == groups.Share {
@@ -52,16 +32,32 @@ func offsetsOfAll(ctx context.Context, adm *kadm.Client, listed []listedGroup) m
 		}
 	}
 
+	// Share groups come last: while any partition has no leader, the request for their offsets takes all the time.
+	lags := totalLags(ctx, adm, committedOffsets(ctx, adm, committing))
+	maps.Copy(lags, totalLags(ctx, adm, shareOffsets(ctx, adm, sharing)))
+
+	for i, l := range listed {
+		listed[i].Lag = lags[l.Group]
+	}
+}
+
+// committedOffsets leaves out the groups whose offsets cannot be fetched.
+func committedOffsets(ctx context.Context, adm *kadm.Client, names []string) map[string]groups.Offsets {
 	offsets := map[string]groups.Offsets{}
-	for some := range slices.Chunk(committing, groupsAtOnce) {
+	for some := range slices.Chunk(names, groupsAtOnce) {
 		for name, r := range adm.FetchManyOffsets(ctx, some...) {
 			if r.Err == nil {
 				offsets[name] = groups.Offsets{OffsetResponses: r.Fetched}
 			}
 		}
 	}
+	return offsets
+}
 
-	for some := range slices.Chunk(sharing, groupsAtOnce) {
+// shareOffsets is committedOffsets for share groups.
+func shareOffsets(ctx context.Context, adm *kadm.Client, names []string) map[string]groups.Offsets {
+	offsets := map[string]groups.Offsets{}
+	for some := range slices.Chunk(names, groupsAtOnce) {
 		described, _ := adm.DescribeShareGroupOffsets(ctx, some...) // What has failed is left out.
 		for name, d := range described {
 			if d.Err == nil {
@@ -70,6 +66,29 @@ func offsetsOfAll(ctx context.Context, adm *kadm.Client, listed []listedGroup) m
 		}
 	}
 	return offsets
+}
+
+// totalLags compares the offsets of groups with their logs.
+func totalLags(ctx context.Context, adm *kadm.Client, offsets map[string]groups.Offsets) map[string]*int64 {
+	lags := map[string]*int64{}
+
+	topics := kadm.TopicsSet{}
+	for _, o := range offsets {
+		topics.Merge(o.Partitions())
+	}
+	if len(topics) == 0 {
+		return lags
+	}
+
+	starts, ends, err := logBounds(ctx, adm, topics.Topics())
+	if err != nil {
+		return lags
+	}
+
+	for name, o := range offsets {
+		lags[name] = totalLag(o, starts, ends)
+	}
+	return lags
 }
 
 // totalLag is nil if a part is unknown, since the rest would look like progress.

@@ -16,13 +16,20 @@ import (
 // Once dead brokers have left the metadata, every broker that is asked responds, and their groups are in no response.
 func TestGroupsWithoutACoordinatorAreNotLeftOutSilently(t *testing.T) {
 	t.Parallel()
-	c, ctx := cluster(t, nil, func(o *processes.Options) { o.OwnEtcd = true })
+	settings := map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+	c, ctx := cluster(t, settings, func(o *processes.Options) { o.OwnEtcd = true })
 	must(t, faults.CreateTopic(ctx, c, "read", 1, nil))
 
 	survivor := c.Bootstrap()[0]
 	adm, err := kadm.NewOptClient(kgo.SeedBrokers(survivor))
 	must(t, err)
 	defer adm.Close()
+
+	// Like most users, this one may not describe __consumer_offsets.
+	deny := exec.CommandContext(ctx, binary, "acl", "deny", "ANONYMOUS", "describe", "--topic", "__consumer_offsets", "-b", survivor)
+	if out, err := deny.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 
 	const groups = 12
 	offsets := kadm.Offsets{}

@@ -15,6 +15,7 @@ import (
 	"thermocline/cmd/cli/groups"
 	"thermocline/cmd/console/lag"
 	"thermocline/cmd/console/survey"
+	"thermocline/cmd/internal/grouplist"
 	"thermocline/metadata"
 )
 
@@ -53,13 +54,13 @@ func (g *Group) behind(lags []*Lag, most int) {
 }
 
 func listGroups(c *call, in search) (Groups, error) {
-	listed, err := c.admin().ListGroups(c.ctx)
+	listed, err := grouplist.Ask(c.ctx, c.kafka())
 	if failedEverywhere(err) {
 		return Groups{}, err
 	}
 	var all []Group
 	lags := c.lags(byGroup)
-	for name, l := range listed {
+	for name, l := range listed.Groups {
 		if in.finds(name) {
 			g := Group{Name: name, State: l.State, Type: l.GroupType}
 			g.behind(lags.known[name], readersListed)
@@ -71,7 +72,8 @@ func listGroups(c *call, in search) (Groups, error) {
 		}
 	}
 	slices.SortFunc(all, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Name, b.Name)) })
-	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: err != nil || lacksCoordinator(c.station.View().Cluster())}
+	partial := err != nil || listed.SlotsMissing > 0 || lacksCoordinator(c.station.View().Cluster())
+	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: partial}
 	var shown []*Lag
 	for _, g := range out.Groups {
 		shown = append(shown, g.Lags...)
@@ -80,7 +82,7 @@ func listGroups(c *call, in search) (Groups, error) {
 	return out, nil
 }
 
-// lacksCoordinator tells that a slot's leader is down and has no successor. No broker lists its groups, and none fails to.
+// lacksCoordinator tells that a slot's leader is down and has no successor. Brokers before 0.4.0 give no other sign of that.
 func lacksCoordinator(cluster *metadata.Cluster) bool {
 	return slices.ContainsFunc(cluster.Coordinators, func(id metadata.ShardID) bool {
 		leader, known := cluster.Leader(id)
