@@ -159,13 +159,25 @@ func mayGoBack(t *metadata.Topic, note tables.Restored) bool {
 	return settings.TableOf(t.Config).Upserts() || note.From != 0 || note.To != 0
 }
 
+// clocksDifferMilli allows for the clock of a table's writer being ahead of that of a shard's leader.
+const clocksDifferMilli = 1000
+
 func restoredLog(p *Plan, t *metadata.Topic) tables.RestoredLog {
-	log := tables.RestoredLog{Starts: make([]int64, len(t.Shards)), CleanedTo: make([]int64, len(t.Shards))}
+	log := tables.RestoredLog{Starts: make([]int64, len(t.Shards)), CleanedTo: make([]int64, len(t.Shards)), CleanedBy: map[int]int64{}}
+
 	for _, s := range p.Shards {
 		for n := range t.Shards {
-			if v, served := s.State.View(partition.Key{Topic: t.ID, Partition: int32(n)}); served {
-				log.Starts[n] = max(log.Starts[n], v.LogStart)
-				log.CleanedTo[n] = max(log.CleanedTo[n], v.CleanedTo)
+			v, served := s.State.View(partition.Key{Topic: t.ID, Partition: int32(n)})
+			if !served {
+				continue
+			}
+
+			log.Starts[n] = max(log.Starts[n], v.LogStart)
+			log.CleanedTo[n] = max(log.CleanedTo[n], v.CleanedTo)
+
+			// The older records of a partition that has moved are compacted in another shard, whose state may be newer.
+			if s.lastEntry > 0 && len(v.Loans) == 0 {
+				log.CleanedBy[n] = max(log.CleanedBy[n], s.lastEntry+clocksDifferMilli)
 			}
 		}
 	}

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -49,6 +50,23 @@ func TestATableGoesBackOnlyForTheTransactionsThatThisRestoreAborts(t *testing.T)
 	}
 	if found := tableEnds(p)[topic]; slices.Max(found) != 1 {
 		t.Errorf("expected the next restore to pass the aborted transaction, found the ends %v", found)
+	}
+}
+
+func TestAPartitionWasLastCompactedByTheTimeOfItsOwnShard(t *testing.T) {
+	f := newFormer(t)
+	f.write(f.topic("kept", 1), 0, 5)
+	f.upload(1, true, false)
+	f.upload(2, true, false)
+	f.cut()
+
+	// The second shard's state does not tell its time.
+	p := looked(t, f.store, time.Time{})
+	p.Shards[0].lastEntry, p.Shards[1].lastEntry = 5000, 0
+
+	found, want := restoredLog(p, p.Topics[0]).CleanedBy, map[int]int64{0: 5000 + clocksDifferMilli}
+	if !maps.Equal(found, want) {
+		t.Errorf("expected %v, found %v", want, found)
 	}
 }
 

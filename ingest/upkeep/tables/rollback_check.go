@@ -19,6 +19,8 @@ var ErrDeletedKeys = errors.New("its table may get deleted keys back")
 // RestoredLog says how far retention and compaction have come in each partition of a topic that a restore brings back.
 type RestoredLog struct {
 	Starts, CleanedTo []int64
+	// CleanedBy has, for the partitions where that is known, a time after which no compaction returns, in Unix milliseconds.
+	CleanedBy map[int]int64
 }
 
 // CheckRollback makes the choice of a snapshot that the brokers will make after a restore, and writes nothing.
@@ -47,7 +49,7 @@ func (b Bucket) CheckRollback(ctx context.Context, t *metadata.Topic, planned Re
 	if err := r.checkKeysReturn(&chosen.offsets); err != nil || planned.To == 0 {
 		return err
 	}
-	return r.checkDeletionsReturn(ctx, t, chosen, planned.To)
+	return r.checkDeletionsReturn(ctx, t, chosen, planned.To, log.CleanedBy)
 }
 
 // ReadRollback reads the files of the snapshot that CheckRollback chooses. With deletions it also reads those that the table remembered then.
@@ -159,20 +161,31 @@ func (r *rollback) checkRowsReturn(t *metadata.Topic, chosen *past, unixMilli in
 
 // checkDeletionsReturn fails if compaction may have removed a tombstone that a snapshot has not reached. Erasure does not
 // make up for that: it cannot tell a deleted key from one whose record retention has taken.
-func (r *rollback) checkDeletionsReturn(ctx context.Context, t *metadata.Topic, chosen *past, unixMilli int64) error {
-	furthest, err := r.furthestAt(ctx, unixMilli)
-	if err != nil {
-		return err
-	}
-
+func (r *rollback) checkDeletionsReturn(ctx context.Context, t *metadata.Topic, chosen *past, unixMilli int64, cleanedBy map[int]int64) error {
 	left := r.offsetsLeft(t, &chosen.offsets)
-	for p, next := range left.Next {
-		// A tombstone stays until the table has passed it.
-		removedTo := min(r.cleanedTo[p], furthest.next(p))
+	furthest := map[int64]*past{}
 
-		if next > left.Start[p] && chosen.next(p) < removedTo {
-			return fmt.Errorf("%w: the store has no snapshot of it from that time. An earlier one ends at offset %d of partition %d, and compaction may have removed tombstones before offset %d",
-				ErrDeletedKeys, chosen.next(p), p, removedTo)
+	for p, next := range left.Next {
+		if next <= left.Start[p] || chosen.next(p) >= r.cleanedTo[p] {
+			continue
+		}
+
+		// A tombstone stays until the table has passed it. A commit after the last compaction has let none go.
+		at := unixMilli
+		if by, known := cleanedBy[p]; known {
+			at = min(at, max(by, chosen.snapshot.AtMilli))
+		}
+		if furthest[at] == nil {
+			snapshot, err := r.furthestAt(ctx, at)
+			if err != nil {
+				return err
+			}
+			furthest[at] = snapshot
+		}
+
+		if removedTo := min(r.cleanedTo[p], furthest[at].next(p)); chosen.next(p) < removedTo {
+			return fmt.Errorf("%w: it goes back to a snapshot that ends at offset %d of partition %d, and compaction may have removed tombstones from there to offset %d",
+				ErrDeletedKeys, chosen.next(p), p, removedTo-1)
 		}
 	}
 	return nil

@@ -29,7 +29,7 @@ func TestARestoreForeseesThatAnUpsertTableLosesKeys(t *testing.T) {
 		"the topic has the replaced value":     {logStart: 0, end: 1},
 		"neither a snapshot nor the topic has": {logStart: 1, end: 1, want: ErrNoSnapshot},
 	} {
-		err := p.CheckRollback(t.Context(), p.topic, Restored{Ends: []int64{c.end}}, RestoredLog{[]int64{c.logStart}, []int64{0}})
+		err := p.CheckRollback(t.Context(), p.topic, Restored{Ends: []int64{c.end}}, RestoredLog{Starts: []int64{c.logStart}, CleanedTo: []int64{0}})
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: expected %v, found %v", name, c.want, err)
 		}
@@ -116,7 +116,7 @@ func TestARestoreToATimeForeseesThatATableLacksRows(t *testing.T) {
 				p.becomeCopy(versions[c.copied[0] : 1+slices.Max(c.copied)]...)
 			}
 
-			err := p.CheckRollback(t.Context(), &topic, planned, RestoredLog{[]int64{c.logStart}, []int64{c.cleanedTo}})
+			err := p.CheckRollback(t.Context(), &topic, planned, RestoredLog{Starts: []int64{c.logStart}, CleanedTo: []int64{c.cleanedTo}})
 			if !errors.Is(err, c.want) {
 				t.Errorf("expected %v, found %v", c.want, err)
 			}
@@ -192,7 +192,7 @@ func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 			versions = append(versions, p.backup())
 			p.becomeCopy(versions[c.copied[0]], versions[c.copied[1]])
 
-			err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{[]int64{c.logStart}, []int64{c.cleanedTo}})
+			err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{Starts: []int64{c.logStart}, CleanedTo: []int64{c.cleanedTo}})
 			if !errors.Is(err, c.want) {
 				t.Errorf("expected %v, found %v", c.want, err)
 			}
@@ -215,7 +215,7 @@ func TestChecksFindAFlippedBitInAManifestList(t *testing.T) {
 	}
 
 	flip(earlier.ListKey())
-	if err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{[]int64{1}, []int64{0}}); !Damaged(err) {
+	if err := p.CheckRollback(t.Context(), p.topic, planned, RestoredLog{Starts: []int64{1}, CleanedTo: []int64{0}}); !Damaged(err) {
 		t.Errorf("expected damage in the snapshot that a restore goes back to, found %v", err)
 	}
 
@@ -253,6 +253,33 @@ func TestWhichRecordsASnapshotNeedsOfItsTopic(t *testing.T) {
 		earlier.Start, earlier.Next = []int64{0}, []int64{1}
 		if err := r.checkRowsReturn(p.topic, earlier, 1); !errors.Is(err, c.want) {
 			t.Errorf("%s: expected %v, found %v", name, c.want, err)
+		}
+	}
+}
+
+// A partition's state is older than the checkpoint. The table's next snapshot has records that do not return, so it goes back one more.
+func TestOnlyCommitsBeforeTheLastCompactionLetTombstonesGo(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "deleted")
+	beforeCommit := p.clock.UnixMilli()
+
+	p.clock = p.clock.Add(time.Second)
+	p.log.put(0, p.clock.UnixMilli(), []byte("ann"), nil)
+	p.commitRecord("bob", "does not return")
+	afterCommit := p.clock.UnixMilli()
+
+	planned := Restored{To: afterCommit, Ends: []int64{2}}
+	for _, c := range []struct {
+		cleanedBy map[int]int64
+		want      error
+	}{
+		{map[int]int64{0: beforeCommit}, nil},
+		{map[int]int64{0: afterCommit}, ErrDeletedKeys},
+		{nil, ErrDeletedKeys},
+	} {
+		log := RestoredLog{Starts: []int64{1}, CleanedTo: []int64{2}, CleanedBy: c.cleanedBy}
+		if err := p.CheckRollback(t.Context(), p.topic, planned, log); !errors.Is(err, c.want) {
+			t.Errorf("with compaction until %v: expected %v, found %v", c.cleanedBy, c.want, err)
 		}
 	}
 }
