@@ -153,6 +153,46 @@ func TestVerifyLeavesANewTableToTheCopier(t *testing.T) {
 	})
 }
 
+// A restore to a time needs them, and only the old store could give them back.
+func TestTheEndOfAMoveMendsATablesEarlierSnapshots(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.createWith("rows", map[string]string{
+			"retention.ms": "-1", settings.TableValues: "text", settings.TableRetention: "-1", settings.TableMode: settings.ModeUpsert,
+		})
+		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+		s.addRows(p)
+		s.addRows(p)
+
+		isMetadata := func(key string) bool { return !strings.HasSuffix(key, ".avro") && !strings.HasSuffix(key, ".parquet") }
+		files := slices.DeleteFunc(keysIn(s.bucket, string(format.FolderTables)), isMetadata)
+		s.addRows(p)
+		s.stop()
+
+		for _, name := range []string{"removed", "truncated"} {
+			harmed := s.duplicate(s.bucket)
+			for _, key := range files {
+				harms[name](harmed, key, nil)
+			}
+
+			mended, err := restore.MendAfterMove(s.ctx, harmed.Store, s.bucket.Store, false)
+			if s.must(err); len(mended.Damage) > 0 || mended.Copied != len(files) {
+				s.failf("expected %d %s files to be copied again, found %d and %v. It lacks %v",
+					len(files), name, mended.Copied, mended.Damage, without(files, harmed.Keys()))
+			}
+		}
+
+		// The old store is of no use for what it lacks too.
+		isList := func(key string) bool { return strings.HasSuffix(key, "-list.avro") }
+		slices.Sort(files)
+		s.bucket.take(files[slices.IndexFunc(files, isList)])
+
+		mended, err := restore.MendAfterMove(s.ctx, s.duplicate(s.bucket).Store, s.bucket.Store, false)
+		if s.must(err); len(mended.Damage) > 0 {
+			s.failf("expected no reason to keep the old store, found %v", mended.Damage)
+		}
+	})
+}
+
 // forgetVersions leaves a copy's state without the fields that version 0.3.0 does not write.
 func forgetVersions(copied *bucket) {
 	state := restore.CopyStateKey(clusterID)

@@ -63,6 +63,25 @@ func (b Bucket) Earlier(ctx context.Context, newest *Backup, l Lookback) (earlie
 	return earlier, nil
 }
 
+// Snapshots returns those that a table in a cluster's store keeps before its current one, the oldest first.
+// They share one metadata file, so they serve only to find their objects.
+func (b Bucket) Snapshots(ctx context.Context, prefix string) (earlier []*Backup, _ error) {
+	v, err := b.load(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, s := range v.Snapshots[:max(len(v.Snapshots)-1, 0)] {
+		table := *v.Table
+		table.Snapshots = []iceberg.Snapshot{s}
+
+		then := *v
+		then.Table = &table
+		earlier = append(earlier, backupOf(b, prefix, &then, object.Info{}))
+	}
+	return earlier, nil
+}
+
 // Versions lists the numbers of a table's metadata files, in ascending order.
 func (b Bucket) Versions(ctx context.Context, prefix string) (numbers []int64, _ error) {
 	all, err := b.backups(ctx, prefix)

@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/format"
+	"thermocline/tiering/iceberg"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/schemalog"
@@ -70,6 +71,8 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 	}
 	if o.Quick {
 		a.leftOut = append(a.leftOut, format.FolderTables)
+	} else if o.Moved {
+		a.earlierVersions = a.mendSnapshots
 	}
 
 	// The files of tables have random names.
@@ -95,6 +98,54 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 	slices.Sort(a.found.Repaired)
 	slices.Sort(a.found.Lost)
 	return a.found, err
+}
+
+// mendSnapshots checks a table's earlier snapshots in a cluster's store, since a restore may go back to one.
+func (a *audit) mendSnapshots(ctx context.Context, newest *tables.Backup, _ uint64) error {
+	snapshots, err := tables.Bucket{Store: a.store, Cluster: a.cluster}.Snapshots(ctx, newest.Prefix())
+	if errors.Is(err, tables.ErrNoTable) { // It was removed meanwhile.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+
+	var last *tables.Backup
+	for _, snapshot := range snapshots {
+		err := a.mendSnapshotObject(ctx, snapshot, listItem(snapshot))
+		if err == nil {
+			err = snapshot.Each(ctx, last, func(o iceberg.Object) error { return a.mendSnapshotObject(ctx, snapshot, tableItem(snapshot, o)) })
+		}
+
+		if err == nil {
+			last = snapshot
+		} else if !tables.Damaged(err) && !errors.Is(err, tables.ErrNoTable) {
+			return err
+		}
+	}
+	return nil
+}
+
+// mendSnapshotObject reports no loss: what the former store lacks too is no reason to keep that.
+func (a *audit) mendSnapshotObject(ctx context.Context, snapshot *tables.Backup, it item) error {
+	var damage *lossError
+	if err := a.read(ctx, it); !errors.As(err, &damage) {
+		return err
+	}
+
+	// The files of a snapshot that has expired meanwhile may have erased rows, and must not return.
+	if kept, err := snapshot.Kept(ctx); !kept {
+		return err
+	}
+
+	err := a.transfer.checkOnly(ctx, it)
+	if errors.As(err, &damage) {
+		return nil
+	}
+	if err == nil {
+		_, err = a.checkObject(ctx, it)
+	}
+	return err
 }
 
 // checkOwnSegments wraps a check, so that it passes over segments unless only the cluster's own store has them.
