@@ -222,6 +222,29 @@ func TestVerifyMissesTheCheckpointsVersionIfNothingInTheCopyNamesIt(t *testing.T
 	})
 }
 
+// The source's oldest version then tells only that the checkpoint's had a lower number.
+func TestVerifyAsksForNoVersionThatHasExpiredInTheSource(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.must(s.round(restore.CopyOptions{}))
+		forgetVersions(s.to)
+
+		var expired []string
+		for range 2 {
+			expired = append(expired, newestMetadata(s.bucket))
+			s.addRows(p)
+		}
+		for _, key := range expired {
+			s.bucket.take(key)
+		}
+
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{}) {
+			s.failf("expected a whole copy, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 // The source's later versions may lack rows that the copy has had.
 func TestVerifyTakesTheCheckpointsVersionIfNoneIsRecorded(t *testing.T) {
 	for name, lose := range map[string]func(copied *bucket){

@@ -166,9 +166,11 @@ func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 	for name, c := range map[string]struct {
 		copied              []int
 		logStart, cleanedTo int64
+		trimmedTo           int64
 		want                error
 	}{
 		"compaction has passed the earlier snapshot":    {copied: []int{beforeDeletion, later}, logStart: 1, cleanedTo: 2, want: ErrDeletedKeys},
+		"a trim has taken the snapshot's rows":          {copied: []int{beforeDeletion, later}, logStart: 1, cleanedTo: 2, trimmedTo: 1},
 		"compaction has only reached it":                {copied: []int{afterDeletion, later}, logStart: 1, cleanedTo: 2},
 		"the topic is read again":                       {copied: []int{beforeDeletion, later}, cleanedTo: 2},
 		"tombstones have waited for that very snapshot": {copied: []int{atThatTime, later}, logStart: 1, cleanedTo: 4},
@@ -186,6 +188,7 @@ func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 			p.commitRecord("bob", "kept")
 			versions = append(versions, p.backup())
 			planned := Restored{To: p.clock.UnixMilli(), Ends: []int64{4}}
+			planned.Deletions.Before = map[int32]int64{0: c.trimmedTo}
 
 			p.clock = p.clock.Add(time.Second)
 			p.commitRecord("cy", "not in the table at that time")
