@@ -10,7 +10,6 @@ import (
 
 	"thermocline/ingest/acl"
 	"thermocline/ingest/wire"
-	"thermocline/metadata"
 )
 
 // ListGroups v0-5. Each broker lists the groups that it coordinates; clients
@@ -32,12 +31,7 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 	}
 	var mu sync.Mutex // the slots answer from goroutines of their own
 	slots := s.coordinators.Slots()
-	listed := make([]byte, len(s.cluster.CoordinatorSlots()))
-	req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == metadata.ListedSlotsTag {
-			resp.UnknownTags.Set(tag, listed) // filled as the slots answer
-		}
-	})
+	listed := trackListedSlots(len(s.cluster.CoordinatorSlots()), &req.UnknownTags, &resp.UnknownTags)
 	stop := abortWithConnection(r)
 	left := newCountdown(len(slots), func() {
 		stop()
@@ -57,9 +51,7 @@ func (s *groupHandler) handleListGroups(r *wire.Request, req *kmsg.ListGroupsReq
 			mu.Lock()
 			resp.Groups = append(resp.Groups, l.Groups...)
 			resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))
-			if int(slot) < len(listed) {
-				listed[slot] = 1
-			}
+			listed.add(slot)
 			mu.Unlock()
 			left.one()
 		})

@@ -44,6 +44,7 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	}
 	var mu sync.Mutex // the slots answer from goroutines of their own
 	slots := s.coordinators.Slots()
+	listed := trackListedSlots(len(s.cluster.CoordinatorSlots()), &req.UnknownTags, &resp.UnknownTags)
 	stop := abortWithConnection(r)
 	left := newCountdown(len(slots), func() {
 		stop()
@@ -52,19 +53,20 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 			return resp
 		})
 	})
-	add := func(from kmsg.Response) {
+	add := func(slot uint32, from kmsg.Response) {
 		l := from.(*kmsg.ListTransactionsResponse)
 		r.Announce(len(l.TransactionStates) * listedBytes)
 		mu.Lock()
 		resp.TransactionStates = append(resp.TransactionStates, l.TransactionStates...)
 		resp.ErrorCode = max(resp.ErrorCode, listError(l.ErrorCode))
+		listed.add(slot)
 		mu.Unlock()
 		left.one()
 	}
 	for _, slot := range slots {
 		one := *req
 		one.TransactionalIDPattern = nil
-		c := txn.Call{Request: &one, Reply: add}
+		c := txn.Call{Request: &one, Reply: func(from kmsg.Response) { add(slot, from) }}
 		k := s.coordinators.SubmitSlot(slot, held(r, c))
 		if k == nil {
 			continue

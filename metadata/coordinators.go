@@ -14,8 +14,8 @@ const (
 	// CoordinatorSlotsMax bounds the slots of a row.
 	CoordinatorSlotsMax = 4096
 
-	// ListedSlotsTag is the tagged field with which a ListGroups request asks which coordinator slots the response covers.
-	// There it has a byte for each slot of the cluster: 1 if it is covered. Kafka numbers its tags from 0.
+	// ListedSlotsTag is the tagged field with which a ListGroups or ListTransactions request asks which coordinator slots
+	// the response covers. There it has a byte for each slot of the cluster: 1 if it is covered. Kafka numbers its tags from 0.
 	ListedSlotsTag = 10_002
 )
 

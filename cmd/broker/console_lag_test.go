@@ -9,9 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/console/api"
 	"thermocline/ingest/restore"
@@ -121,6 +120,7 @@ func TestTheConsoleShowsNoLagWhileSkipsAreUnknown(t *testing.T) {
 	w.produce("returns", 0, 0)
 	w.commit("behind", "returns", 0)
 	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Total == 1 && l.Groups[0].Records == 1 && l.Groups[0].Incomplete })
+	awaitPage(w, "/transactions", func(l api.Transactions) bool { return l.Partial })
 	awaitPage(w, "/topics", func(l api.Topics) bool {
 		return l.Total == 2 && l.Topics[0].LagsIncomplete && !l.Topics[1].LagsIncomplete
 	})
@@ -158,6 +158,7 @@ func TestTheConsoleSaysThatAStoppedBrokersLagsAreMissing(t *testing.T) {
 	w.create("orders", 1)
 	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return !topic.LagsIncomplete })
 	awaitPage(w, "/groups", func(l api.Groups) bool { return !l.Partial })
+	awaitPage(w, "/transactions", func(l api.Transactions) bool { return !l.Partial })
 
 	// Of so many share groups, some have their coordinator on another broker.
 	offsets := kadm.Offsets{}

@@ -41,8 +41,12 @@ func connectForGroups(ctx context.Context, c *cli.Cluster) (groupClient, error) 
 
 // run is Cluster.Run with a groupClient.
 func (o *groupOptions) run(do func(*cobra.Command, groupClient, []string) error) func(*cobra.Command, []string) error {
+	return runWithClient(&o.Cluster, do)
+}
+
+func runWithClient(c *cli.Cluster, do func(*cobra.Command, groupClient, []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		adm, err := connectForGroups(cmd.Context(), &o.Cluster)
+		adm, err := connectForGroups(cmd.Context(), c)
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/cli/groups"
-	"thermocline/cmd/internal/grouplist"
+	"thermocline/cmd/internal/slotlist"
 )
 
 const (
@@ -163,11 +164,12 @@ func askClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*group
 func listGroups(ctx context.Context, adm groupClient, w io.Writer, within time.Duration) (kadm.ListedGroups, error) {
 	var all kadm.ListedGroups
 	err := patiently(ctx, time.Now().Add(within), func() error {
-		list, err := grouplist.Ask(ctx, adm.kafka)
-		if all = list.Groups; err != nil {
+		listed, missing, err := slotlist.Groups(ctx, adm.kafka)
+		all = listed
+		if err := cmp.Or(err, missing.Err("groups")); err != nil {
 			return err
 		}
-		return checkCoordinators(ctx, adm.Client, list)
+		return checkOffsetsTopic(ctx, adm.Client)
 	})
 	var shards *kadm.ShardErrors
 	if err == nil || !errors.As(err, &shards) || shards.AllFailed {

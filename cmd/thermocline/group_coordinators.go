@@ -8,18 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"thermocline/cmd/internal/grouplist"
 	"thermocline/metadata"
 )
-
-// checkCoordinators fails if the list may lack a coordinator's groups.
-func checkCoordinators(ctx context.Context, adm *kadm.Client, list grouplist.List) error {
-	if list.SlotsMissing > 0 {
-		return fmt.Errorf("groups may be missing, since no broker has listed those of %d of the coordinator slots. `thermocline status` says why: %w",
-			list.SlotsMissing, kerr.CoordinatorNotAvailable)
-	}
-	return checkOffsetsTopic(ctx, adm)
-}
 
 // checkOffsetsTopic fails if a partition of __consumer_offsets has no leader. That is the only sign where brokers
 // do not say what they have listed. A user who may not describe that topic learns nothing.

@@ -122,7 +122,7 @@ func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) (
 	}
 
 	report.readRecords(ctx, cmd.ErrOrStderr(), client, slices.Clone(partitions))
-	report.readGroupsAndUsers(ctx, kadm.NewClient(client))
+	report.readGroupsAndUsers(ctx, groupClient{kadm.NewClient(client), client})
 	report.readSchemas(ctx, store, log)
 	report.readTables(ctx, o.Store, plan.Topics, partitions)
 	if ctx.Err() != nil {
@@ -265,8 +265,8 @@ func (r *drillReader) count(batches []byte, offset int64) (next int64, _ error) 
 	return next, nil
 }
 
-func (d *drilled) readGroupsAndUsers(ctx context.Context, admin *kadm.Client) {
-	groups, err := admin.ListGroups(ctx)
+func (d *drilled) readGroupsAndUsers(ctx context.Context, admin groupClient) {
+	groups, err := listGroups(ctx, admin, io.Discard, coordinatorWithin)
 	d.note("groups", err)
 	d.Groups = len(groups)
 

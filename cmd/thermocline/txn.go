@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/internal/slotlist"
 )
 
 // txnOptions are what every txn command knows.
@@ -76,7 +78,7 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 		Example: "  thermocline txn list\n  thermocline txn list --state ongoing --output json",
 		Args:    cobra.NoArgs,
 		PreRunE: func(*cobra.Command, []string) error { return knownWords("--state", states, txnStates) },
-		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
+		RunE: runWithClient(&o.Cluster, func(cmd *cobra.Command, adm groupClient, _ []string) error {
 			listed, failed := listTxns(cmd.Context(), adm, nil)
 			out := []listedTxn{}
 			for _, t := range listed.Sorted() {
@@ -100,10 +102,11 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 
 // listTxns asks every broker for the transactional ids that it coordinates: of some
 // producers, or all.
-func listTxns(ctx context.Context, adm *kadm.Client, producers []int64) (all kadm.ListedTransactions, err error) {
-	err = patiently(ctx, time.Now().Add(coordinatorWithin), func() (err error) {
-		all, err = adm.ListTransactions(ctx, producers, nil)
-		return err
+func listTxns(ctx context.Context, adm groupClient, producers []int64) (all kadm.ListedTransactions, err error) {
+	err = patiently(ctx, time.Now().Add(coordinatorWithin), func() error {
+		listed, missing, err := slotlist.Transactions(ctx, adm.kafka, producers)
+		all = listed
+		return cmp.Or(err, missing.Err("transactional ids"))
 	})
 	if err != nil {
 		return all, fmt.Errorf("not every broker has listed its transactions: %w", cli.Refused(err, ""))

@@ -51,8 +51,8 @@ there forever. Those that are merely slow are not listed; see thermocline txn li
 			}
 			return where.check()
 		},
-		RunE: o.Run(func(cmd *cobra.Command, adm *kadm.Client, _ []string) error {
-			scope, err := where.find(cmd.Context(), adm)
+		RunE: runWithClient(&o.Cluster, func(cmd *cobra.Command, adm groupClient, _ []string) error {
+			scope, err := where.find(cmd.Context(), adm.Client)
 			if err != nil {
 				return err
 			}
@@ -135,8 +135,8 @@ func byPlace(a, b openTxn) int {
 
 // findHanging finds open transactions of which no coordinator knows that their partition
 // takes part. Partitions are asked again in the end: what has ended meanwhile did not hang.
-func findHanging(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, silent time.Duration) ([]openTxn, error) {
-	open, err := openTxns(ctx, adm, scope)
+func findHanging(ctx context.Context, adm groupClient, scope kadm.TopicsSet, silent time.Duration) ([]openTxn, error) {
+	open, err := openTxns(ctx, adm.Client, scope)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func findHanging(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, si
 	for _, t := range open {
 		places.Add(t.Topic, t.Partition)
 	}
-	still, err := openTxns(ctx, adm, places)
+	still, err := openTxns(ctx, adm.Client, places)
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func findHanging(ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, si
 
 // unknownToCoordinators leaves out those that will be ended, and fills in the names of
 // others that are known.
-func unknownToCoordinators(ctx context.Context, adm *kadm.Client, open []openTxn) ([]openTxn, error) {
+func unknownToCoordinators(ctx context.Context, adm groupClient, open []openTxn) ([]openTxn, error) {
 	var producers []int64
 	for _, t := range open {
 		producers = append(producers, t.Producer)
@@ -175,7 +175,7 @@ func unknownToCoordinators(ctx context.Context, adm *kadm.Client, open []openTxn
 	}
 	known := map[int64]describedTxn{}
 	for _, l := range listed {
-		d, err := describeTxn(ctx, adm, l.TxnID)
+		d, err := describeTxn(ctx, adm.Client, l.TxnID)
 		if err != nil {
 			return nil, fmt.Errorf("transactional id %s: %w", cli.Shown(l.TxnID), err)
 		}

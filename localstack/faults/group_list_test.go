@@ -46,6 +46,13 @@ func TestGroupsWithoutACoordinatorAreNotLeftOutSilently(t *testing.T) {
 		t.Fatalf("expected %d groups, found %v\n%s", groups, err, out)
 	}
 
+	transactions := func() ([]byte, error) {
+		return exec.CommandContext(ctx, binary, "txn", "list", "-b", survivor).CombinedOutput()
+	}
+	if out, err := transactions(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
 	must(t, c.Brokers[1].Kill())
 	must(t, c.Brokers[2].Kill())
 	must(t, faults.Until(ctx, "the dead brokers have left the metadata", func() error {
@@ -59,5 +66,8 @@ func TestGroupsWithoutACoordinatorAreNotLeftOutSilently(t *testing.T) {
 	out, err := list()
 	if err == nil || !strings.Contains(out, "missing") {
 		t.Fatalf("expected a failure that tells of missing groups, found %v\n%s", err, out)
+	}
+	if out, err := transactions(); err == nil || !strings.Contains(string(out), "not every broker has listed") {
+		t.Fatalf("expected a failure that tells of missing transactions, found %v\n%s", err, out)
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"thermocline/cmd/cli/groups"
 	"thermocline/cmd/console/lag"
 	"thermocline/cmd/console/survey"
-	"thermocline/cmd/internal/grouplist"
+	"thermocline/cmd/internal/slotlist"
 	"thermocline/metadata"
 )
 
@@ -54,13 +54,13 @@ func (g *Group) behind(lags []*Lag, most int) {
 }
 
 func listGroups(c *call, in search) (Groups, error) {
-	listed, err := grouplist.Ask(c.ctx, c.kafka())
+	listed, missing, err := slotlist.Groups(c.ctx, c.kafka())
 	if failedEverywhere(err) {
 		return Groups{}, err
 	}
 	var all []Group
 	lags := c.lags(byGroup)
-	for name, l := range listed.Groups {
+	for name, l := range listed {
 		if in.finds(name) {
 			g := Group{Name: name, State: l.State, Type: l.GroupType}
 			g.behind(lags.known[name], readersListed)
@@ -72,7 +72,7 @@ func listGroups(c *call, in search) (Groups, error) {
 		}
 	}
 	slices.SortFunc(all, func(a, b Group) int { return cmp.Or(cmp.Compare(b.Records, a.Records), cmp.Compare(a.Name, b.Name)) })
-	partial := err != nil || listed.SlotsMissing > 0 || lacksCoordinator(c.station.View().Cluster())
+	partial := err != nil || missing > 0 || lacksCoordinator(c.station.View().Cluster())
 	out := Groups{Total: len(all), Groups: page(all, in.paging), Partial: partial}
 	var shown []*Lag
 	for _, g := range out.Groups {

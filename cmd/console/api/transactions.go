@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"thermocline/cmd/console/survey"
+	"thermocline/cmd/internal/slotlist"
 )
 
 // Transactions are a page of the transactional ids that the caller may describe, those with an
@@ -37,11 +38,11 @@ type Transaction struct {
 const ongoing = "Ongoing"
 
 func listTransactions(c *call, in search) (out Transactions, _ error) {
-	listed, err := c.admin().ListTransactions(c.ctx, nil, nil)
+	listed, missing, err := slotlist.Transactions(c.ctx, c.kafka(), nil)
 	if failedEverywhere(err) {
 		return out, err
 	}
-	out.Partial = err != nil
+	out.Partial = err != nil || missing > 0
 
 	var open, others []Transaction
 	for _, t := range listed.Sorted() {
