@@ -70,6 +70,14 @@ func (t *Table) HasTaken(id int, f columns.Field) bool {
 	return slices.Contains(t.Schema().mapping.Origins[id].Names, identity(f))
 }
 
+// FieldName returns the name of the field for which a column was made. Version 0.2.0 kept only the column's.
+func (t *Table) FieldName(column columns.Field) string {
+	if names := t.Schema().mapping.Origins[column.ID].Names; len(names) > 0 {
+		return names[0]
+	}
+	return column.Name
+}
+
 // releaseNames returns the columns with other names for the retired ones whose names a wanted field needs.
 func (e *evolution) releaseNames(s Schema, want []columns.Field) []columns.Field {
 	have, typed := s.Fields, s.TypedColumns()
@@ -81,13 +89,21 @@ func (e *evolution) releaseNames(s Schema, want []columns.Field) []columns.Field
 		}
 
 		have = slices.Clone(have)
-		have[at].Name = newLevel(have, nil, nil).freeSuffixed(column.Name + droppedSuffix)
+		have[at].Name = newLevel(have, nil, lowerNames(want)).freeSuffixed(column.Name + droppedSuffix)
 
 		o.Renamed = true
 		e.origins[column.ID] = o
 		e.changed = true
 	}
 	return have
+}
+
+// lowerNames are those that some fields ask for. A former column must not take one, or it would pass as that field's.
+func lowerNames(fields []columns.Field) (names []string) {
+	for _, f := range fields {
+		names = append(names, strings.ToLower(columnName(f.Name, isNameCharacter)))
+	}
+	return names
 }
 
 func hasNameOf(column, f columns.Field) bool {

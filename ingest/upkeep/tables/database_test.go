@@ -47,6 +47,8 @@ type database struct {
 	keyless        bool
 	// fullIdentity is REPLICA IDENTITY FULL.
 	fullIdentity bool
+	// hasAwkwardNames tells that the table must change some. selectAll then returns the source's names.
+	hasAwkwardNames bool
 	// held are the records of each partition that have not reached the store. Only partitions in slow hold any.
 	held map[int][]batch.Batch
 	slow map[int]bool
@@ -341,11 +343,35 @@ func (db *database) selectAll(v *Version) (rows []map[string]string) {
 	for _, stored := range storedRows(db, db.writer, db.topic, v) {
 		row := map[string]string{}
 		for _, c := range v.Schema().TypedColumns() {
-			row[c.Name] = show(c.Type, stored.Column(c.ID))
+			row[db.nameOf(v, c)] = show(c.Type, stored.Column(c.ID))
 		}
 		rows = append(rows, row)
 	}
 	return rows
+}
+
+func (db *database) nameOf(v *Version, c columns.Field) string {
+	if !db.hasAwkwardNames {
+		return c.Name
+	}
+	if field, isPresent := fieldOf(v, c.ID); isPresent {
+		return field
+	}
+	return "(" + c.Name + ")"
+}
+
+// fieldOf returns the name that a column has in the source, unless that has dropped it.
+func fieldOf(v *Version, id int) (name string, isPresent bool) {
+	if v.source == nil {
+		return "", false
+	}
+
+	for _, c := range v.source.Columns {
+		if c.ID == id {
+			return c.Name, true
+		}
+	}
+	return "", false
 }
 
 func lines(rows []map[string]string) string {
@@ -385,7 +411,7 @@ func (db *database) compare(v *Version) string {
 func (db *database) forgetOlderNames(row map[string]string) {
 	for _, name := range slices.Sorted(maps.Keys(row)) {
 		first, isFurther := strings.CutSuffix(name, "__2")
-		if isFurther && cmp.Or(row[first], "<nil>") == "<nil>" {
+		if isFurther && !db.hasAwkwardNames && cmp.Or(row[first], "<nil>") == "<nil>" {
 			row[first] = row[name]
 			delete(row, name)
 		}

@@ -173,6 +173,19 @@ func TestSimilarNamesInSeveralTablesAreNoSplitColumn(t *testing.T) {
 	}
 }
 
+func TestAFormerTypeInSeveralTablesIsNoSplitColumn(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1)
+	db.columns[2].kind = "int32"
+	db.set(1, jsonObject{"note": 1})
+	db.name = "archived_items"
+	db.set(2, jsonObject{"note": 2})
+
+	if said := kindsOf(db.catchUp().Differences(db.topic)); said != "column-retyped:note" {
+		t.Errorf("found the differences %q", said)
+	}
+}
+
 func TestANewColumnDoesNotRetypeOneOfASimilarName(t *testing.T) {
 	t.Parallel()
 	db := shop(t, 1, asOlder, func(db *database) { db.columns[1].name = "net amount" })
@@ -182,6 +195,83 @@ func TestANewColumnDoesNotRetypeOneOfASimilarName(t *testing.T) {
 
 	if said := kindsOf(db.catchUp().Differences(db.topic)); said != "column-added:net_amount" {
 		t.Errorf("found the differences %q", said)
+	}
+}
+
+// changedNames has the columns of some fields.
+var changedNames = map[string]string{"tax": "tax", "net tax": "net_tax", "_deleted": "_deleted__2", "kafka_offset": "kafka_offset__2"}
+
+func TestAMendedTableGivesASecondTypeTheColumnOfTheFirst(t *testing.T) {
+	t.Parallel()
+	for name, column := range changedNames {
+		for _, expires := range []bool{false, true} {
+			db := newDatabase(t, 1, dbColumn{name, "int32"})
+			asOlder(db)
+			db.set(1, jsonObject{name: 7})
+			db.columns[1].kind = "string"
+			db.set(2, jsonObject{name: "old"})
+			if expires {
+				db.expireTopic()
+			}
+
+			db.upgrade()
+			db.set(2, jsonObject{name: "new"})
+			v := db.catchUp()
+
+			if rows := lines(db.selectAll(v)); !strings.Contains(rows, column+":new") {
+				t.Errorf("expected the new value in %s, found\n%s", column, rows)
+			}
+			if said := strings.TrimSuffix(kindsOf(v.Differences(db.topic)), " older-rows-unchecked"); said != "column-retyped:"+name {
+				t.Errorf("%s: found the differences %q", name, said)
+			}
+		}
+	}
+}
+
+func TestAMendedTableNamesAColumnThatHasItsFirstTypeAgain(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1, asOlder)
+	db.columns[1].kind = "string"
+	db.set(1, jsonObject{"amount": "one"})
+	db.expireTopic()
+	db.upgrade()
+
+	db.columns[1].kind = "int32"
+	db.set(1, jsonObject{"amount": 1})
+	db.expectDifferences("column-retyped:amount older-rows-unchecked")
+}
+
+func TestAMendedTableWarnsOfANameThatIsUsedAgain(t *testing.T) {
+	t.Parallel()
+	for name := range changedNames {
+		db := newDatabase(t, 1, dbColumn{name, "int32"})
+		asOlder(db)
+		db.set(1, jsonObject{name: 7})
+		db.expireTopic()
+		db.upgrade()
+
+		db.dropColumn(name)
+		db.set(2, jsonObject{})
+		db.addColumn(name, "int32", nil)
+		db.set(3, jsonObject{name: 8})
+
+		want := fmt.Sprintf("column-dropped:%s column-reused:%[1]s older-rows-unchecked", name)
+		if said := kindsOf(db.catchUp().Differences(db.topic)); said != want {
+			t.Errorf("expected the differences %q, found %q", want, said)
+		}
+	}
+}
+
+func TestAFormerColumnDoesNotTakeTheNameOfANewOne(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1)
+	db.dropColumn("note")
+	db.addColumn("note", "int32", nil)
+	db.addColumn("note__dropped", "string", nil)
+	db.set(1, jsonObject{"note__dropped": "new"})
+
+	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "note__dropped:old") || !strings.Contains(rows, "note__dropped:new") {
+		t.Errorf("expected only the new value in note__dropped, found\n%s", rows)
 	}
 }
 

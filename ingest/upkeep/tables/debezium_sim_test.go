@@ -4,16 +4,23 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"thermocline/metadata/schema/columns"
+	"thermocline/metadata/settings"
 )
 
 // story changes a database at random, while its table reads the partitions at different speeds.
 type story struct {
 	*database
 	rand *rand.Rand
+	// otherNames, unless nil, take the place of the usual ones.
+	otherNames []string
 	// tags has a number for each column that the source has now. Each of its values begins with that.
 	tags    map[string]int
 	lastTag int
@@ -22,6 +29,13 @@ type story struct {
 	// former are all columns that it has had.
 	former []dbColumn
 	steps  []string
+	// said has the differences of each check, with each column's position among the names.
+	said []string
+
+	// avoidsAvro is for names that it does not allow.
+	avoidsAvro bool
+	// unchecked tells that rows of version 0.3.0 have outlived their records, and no snapshot has replaced them.
+	unchecked bool
 }
 
 const tagUnit = 1_000_000
@@ -31,6 +45,35 @@ func TestATableEqualsItsSourceOrSaysWhyNot(t *testing.T) {
 	for seed := range uint64(4 * *seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			newStory(t, seed).run()
+		})
+	}
+}
+
+// awkwardNames has groups of names that a table must change, or that compete for one column's name.
+var awkwardNames = [][]string{
+	{"x y", "x_y", "X_Y", "x-y", "net amount", "x_y__2"},
+	{"note", "Note", "NOTE", "note__2", "b", "note__dropped"},
+	{"_deleted", "_pos", "kafka_offset", "kafka_operation", "kafka_row_key", "_deleted__2"},
+	{"kafka_error", "Kafka_Error", "kafka error", "value", "kafka_key_fields", "Value"},
+}
+
+// The same story is told twice, so that a name can neither hide a difference nor cause one.
+func TestAwkwardNamesChangeNothingButNames(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(*seeds) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			plain, awkward := newStory(t, seed), newStory(t, seed)
+			awkward.otherNames = slices.Clone(awkwardNames[seed%uint64(len(awkwardNames))])
+			rand.New(rand.NewPCG(seed, 1)).Shuffle(len(awkward.otherNames), reflect.Swapper(awkward.otherNames))
+
+			for _, s := range []*story{plain, awkward} {
+				s.hasAwkwardNames = true
+				s.avoidsAvro = slices.ContainsFunc(awkward.otherNames, func(name string) bool { return name != plainName(name) })
+				s.run()
+			}
+			if want, found := strings.Join(plain.said, "\n"), strings.Join(awkward.said, "\n"); found != want {
+				t.Errorf("with the names %q, expected the differences\n%s\nfound\n%s", awkward.otherNames, want, found)
+			}
 		})
 	}
 }
@@ -99,6 +142,14 @@ func newStory(t *testing.T, seed uint64) *story {
 	return s
 }
 
+// names are those that its columns can have. The last is given only by renaming.
+func (s *story) names() []string {
+	if s.otherNames != nil {
+		return s.otherNames
+	}
+	return []string{"a", "b", "c", "d", "e", "z"}
+}
+
 func (s *story) addOrDrop(name string) {
 	if s.at(name) < 0 {
 		s.add(name)
@@ -139,7 +190,7 @@ func (s *story) run() {
 		s.say(withoutSchemas)
 		s.converter = withoutSchemas
 	}
-	for _, name := range []string{"a", "b", "c"} {
+	for _, name := range s.names()[:3] {
 		s.add(name)
 	}
 	s.widenSubject()
@@ -147,18 +198,32 @@ func (s *story) run() {
 	s.altered = false
 
 	// Some tables begin under version 0.3.0.
-	if s.converter != withoutSchemas && s.rand.IntN(3) == 0 {
-		s.say("0.3.0")
-		asOlder(s.database)
-		s.chapter()
-		s.upgrade()
-		s.check()
+	if s.converter != withoutSchemas && (s.rand.IntN(3) == 0 || s.hasAwkwardNames && s.rand.IntN(2) == 0) {
+		s.beginAsOlder()
 	}
 
 	for range 4 {
 		s.chapter()
 		s.check()
 	}
+}
+
+func (s *story) beginAsOlder() {
+	s.say("0.3.0")
+	asOlder(s.database)
+	s.chapter()
+
+	if s.hasAwkwardNames {
+		s.chapter()
+		if s.unchecked = s.rand.IntN(2) == 0; s.unchecked {
+			s.say("the topic's records expire")
+			s.topic.Config[settings.TableRetention] = "-1"
+			s.expireTopic()
+		}
+	}
+
+	s.upgrade()
+	s.check()
 }
 
 // widenSubject does what `schema infer` would, if the records need one.
@@ -222,17 +287,24 @@ func (s *story) value(c dbColumn) any {
 
 // alter makes one change that the next record shows.
 func (s *story) alter() {
-	name := string(rune('a' + s.rand.IntN(5)))
+	last := len(s.names()) - 1
+	name := s.names()[s.rand.IntN(last)]
 	exists := s.at(name) >= 0
 
-	switch choice := s.rand.IntN(10); {
+	// Names meet only if columns change often.
+	choice := s.rand.IntN(10)
+	if s.hasAwkwardNames && choice > 2 && choice < 6 {
+		choice += 3
+	}
+
+	switch {
 	case choice == 0:
 		s.say("the key changes its width")
 		s.columns[0].kind = map[string]string{"int32": "int64", "int64": "int32"}[s.columns[0].kind]
 	case choice == 1 && len(s.log.batches) < 6:
 		s.say("a partition is added")
 		s.addPartition()
-	case choice == 2 && s.converter != withoutSchemas:
+	case choice == 2 && s.converter != withoutSchemas && !s.avoidsAvro:
 		s.converter = map[string]string{withSchemas: asAvro, asAvro: withSchemas}[s.converter]
 		s.say("%s", s.converter)
 	case choice == 3 && s.rand.IntN(3) == 0:
@@ -242,9 +314,9 @@ func (s *story) alter() {
 	case choice < 6:
 	case !exists:
 		s.add(name)
-	case choice == 6 && s.at("z") < 0:
+	case choice == 6 && s.at(s.names()[last]) < 0:
 		s.say("rename %s", name)
-		s.rename(name, "z")
+		s.rename(name, s.names()[last])
 	case choice == 7 && s.columns[s.at(name)].kind == "int32":
 		s.say("widen %s", name)
 		s.columns[s.at(name)].kind = "int64"
@@ -295,19 +367,23 @@ func (s *story) check() {
 
 	// Where keys have only moved, nothing but a large value may be in doubt.
 	for _, d := range said {
-		if !s.altered && d.Kind != "placeholder" && d.Kind != "change-overtaken" {
+		if !s.altered && !s.unchecked && d.Kind != "placeholder" && d.Kind != "change-overtaken" {
 			s.Fatalf("nothing was altered, and the table says %+v", d)
 		}
 	}
-	if _, rows, _ := v.Totals(); !strings.Contains(kindsOf(said), "truncated") && rows != int64(len(s.data)) {
+	if _, rows, _ := v.Totals(); !strings.Contains(kindsOf(said), "truncated") && !s.unchecked && rows != int64(len(s.data)) {
 		s.Fatalf("expected %d rows, found %d", len(s.data), rows)
 	}
-	s.checkTags(v)
+	if !s.unchecked {
+		s.checkTags(v)
+	}
+	s.checkNames(v)
+	s.remember(said)
 
 	if len(said) == 0 || s.rand.IntN(2) == 0 {
 		s.say("the advice is followed")
 		s.followAdvice()
-		s.altered = false
+		s.altered, s.unchecked = false, false
 	}
 }
 
@@ -321,4 +397,37 @@ func (s *story) checkTags(v *Version) {
 			}
 		}
 	}
+}
+
+// checkNames fails unless a query finds each column of the source by its name, or by that with a number if the name was taken.
+// A former column may not have that name. If a field of that name has filled it, it is marked as dropped, unless version 0.3.0 began the table.
+func (s *story) checkNames(v *Version) {
+	for _, c := range v.Schema().TypedColumns() {
+		field, isPresent := fieldOf(v, c.ID)
+		if isPresent && !regexp.MustCompile(`^`+plainName(field)+`(__\d+)?$`).MatchString(c.Name) {
+			s.Fatalf("the values of %s are in the column %s", field, c.Name)
+		}
+
+		for _, present := range v.source.Columns {
+			hasName := strings.EqualFold(c.Name, plainName(present.Name))
+			wasFilled := v.HasTaken(c.ID, columns.Field{Name: present.Name}) && !strings.Contains(c.Name, "__dropped")
+			if !isPresent && (hasName || wasFilled && !v.source.KeepsNames) {
+				s.Fatalf("the former column %s passes as %s", c.Name, present.Name)
+			}
+		}
+	}
+}
+
+func plainName(field string) string { return strings.NewReplacer(" ", "_", "-", "_").Replace(field) }
+
+// remember counts a new type as a name that is used again. Which of the two a table says depends on the former columns that it still has.
+func (s *story) remember(said []Difference) {
+	for i, d := range said {
+		said[i].Kind = strings.Replace(d.Kind, "retyped", "reused", 1)
+
+		if at := slices.Index(s.names(), d.Column); at >= 0 {
+			said[i].Column = fmt.Sprint(at)
+		}
+	}
+	s.said = append(s.said, fmt.Sprint(slices.Compact(strings.Fields(kindsOf(said)))))
 }

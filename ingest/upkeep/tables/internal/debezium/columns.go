@@ -1,6 +1,7 @@
 package debezium
 
 import (
+	"cmp"
 	"errors"
 	"hash/crc32"
 	"slices"
@@ -183,8 +184,10 @@ func (r *Reader) retireOlderTypes(h *shape) {
 	typed := r.table.Schema().TypedColumns()
 
 	for _, f := range h.all.fields {
-		at := slices.IndexFunc(typed, func(c columns.Field) bool { return c.Name == f.Name && r.table.HasTaken(c.ID, f) })
-		if at < 0 || s.column(f.Name) >= 0 || r.table.Fits(typed[at].ID, f.Type) {
+		if s.column(f.Name) >= 0 {
+			continue
+		}
+		if id, found := r.queriedColumn(typed, f); !found || r.table.Fits(id, f.Type) {
 			continue
 		}
 
@@ -197,6 +200,20 @@ func (r *Reader) retireOlderTypes(h *shape) {
 			}
 		}
 	}
+}
+
+// queriedColumn returns the column by which queries know a field. Of net_amount and net_amount__2, that is the one with the lower number.
+func (r *Reader) queriedColumn(typed []columns.Field, f columns.Field) (id int, found bool) {
+	own := slices.DeleteFunc(slices.Clone(typed), func(c columns.Field) bool {
+		_, renamed := r.table.Retired(c.ID)
+		return renamed || r.table.FieldName(c) != f.Name
+	})
+	if len(own) == 0 {
+		return 0, false
+	}
+
+	byNumber := func(a, b columns.Field) int { return cmp.Or(len(a.Name)-len(b.Name), strings.Compare(a.Name, b.Name)) }
+	return slices.MinFunc(own, byNumber).ID, true
 }
 
 // goneColumns returns the source's columns that the records of a shape no longer have, each with the reason.
@@ -364,10 +381,19 @@ func (r *Reader) adopt(h *shape, at Place, first bool) {
 	for _, column := range r.table.Schema().TypedColumns() {
 		if slices.Contains(s.Inherited, column.ID) && !slices.Contains(h.all.ids, column.ID) {
 			r.retireID(column.ID)
-			s.Note(Dropped, column.Name, s.Newest)
+			s.noteUnfilled(r.table.FieldName(column))
 		}
 	}
 	s.Inherited = nil
+}
+
+// noteUnfilled is told of a column of version 0.3.0 that the source fills no more. If that still has its name, the column had another type.
+func (s *Source) noteUnfilled(name string) {
+	kind := Dropped
+	if s.column(name) >= 0 {
+		kind = Retyped
+	}
+	s.Note(kind, name, s.Newest)
 }
 
 // noteAdded notes a column that the latest record has first. It returns the last place at which the source lacked that, if one is known.

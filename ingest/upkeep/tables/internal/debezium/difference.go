@@ -37,8 +37,9 @@ var reasons = map[Kind]string{
 	Added: "the source has added the column %s, which is null in older rows whatever its default is",
 	Dropped: "the source has dropped or renamed the column %s. Older rows still have its values, and lack those under a new name. " +
 		"If it has taken the name of another column, they have that one's former values",
-	Reused:            "the name %s now belongs to another column of the source, which is null in older rows. The former values are in a column that ends with __dropped",
-	Retyped:           "the source has changed the type of %s, which is null in older rows. The former values are in a column that ends with __dropped",
+	Reused: "the name %s now belongs to another column of the source, which is null in older rows. The former values are in a column that ends with __dropped",
+	Retyped: "the source has changed the type of %s, which is null in older rows. " +
+		"The former values are in a column that ends with __dropped, or with a number if version 0.3.0 wrote them",
 	Split:             "the column %s has another type in some records. Their values are in a column whose name ends with a number, such as __2",
 	KeyChange:         "the key has other fields or types than it had, so older rows may be there twice, or although the source has deleted them",
 	NoKey:             "updates, deletions or a second snapshot have come without a key, so they have replaced no row. First give the source's table a primary key, or set message.key.columns",
