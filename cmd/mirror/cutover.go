@@ -44,6 +44,9 @@ func (m cuttingOver) cutOver(ctx context.Context, quiet time.Duration, answers i
 	if !r.done() {
 		m.say.line("nobody uses the source: opening %s", count(len(r.mirrors), "topic"))
 	}
+	if err := m.pinInherited(ctx, r.mirrors); err != nil {
+		return err
+	}
 	if err := m.renewCopies(ctx, r.groups); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,6 +23,63 @@ func (m *mirror) checkDefaults(ctx context.Context, s *survey) {
 
 	inTarget := inheritors(s.mirrors, func(t *topic) config { return t.toConfig })
 	m.target.compareDefaults(ctx, &s.troubles, "the target", s.toBrokers, inTarget)
+	m.unasked = s.toStopped
+}
+
+// stoppedBrokers lists those that have replicas, and are not alive.
+func stoppedBrokers(cluster kadm.Metadata) []int32 {
+	stopped := map[int32]bool{}
+	cluster.Topics.EachPartition(func(p kadm.PartitionDetail) {
+		for _, broker := range p.Replicas {
+			stopped[broker] = true
+		}
+	})
+
+	for _, alive := range cluster.Brokers {
+		delete(stopped, alive.NodeID)
+	}
+	return slices.Sorted(maps.Keys(stopped))
+}
+
+// pinInherited gives mirrors the values that they inherit as their own, if a broker of the target could not be asked for
+// its defaults. It may come back with a shorter retention. A refusal would stop a move for any broker that is down.
+func (m *mirror) pinInherited(ctx context.Context, topics []*topic) error {
+	if len(m.unasked) == 0 || len(topics) == 0 {
+		return nil
+	}
+	m.say.line("the target's brokers %v are down and may have other defaults, so the topics get the settings that they inherit as their own", m.unasked)
+
+	// The clients are stopped, so topics that inherit the same share their requests.
+	alike := map[string][]*topic{}
+	for _, t := range topics {
+		key := fmt.Sprint(t.inheritedAsInSource())
+		alike[key] = append(alike[key], t)
+	}
+
+	for _, group := range alike {
+		var changes []kadm.AlterConfig
+		for name, value := range group[0].inheritedAsInSource() {
+			changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: &value})
+		}
+
+		for some := range slices.Chunk(names(group), namesAtOnce) {
+			if err := m.alter(ctx, changes, some...); err != nil {
+				return fmt.Errorf("settings in the target, so nothing was cut over: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// inheritedAsInSource returns the settings that were not copied because the target's default is the source's value.
+func (t *topic) inheritedAsInSource() map[string]string {
+	values := map[string]string{}
+	for _, name := range t.toConfig.inherited() {
+		if theirs := t.fromConfig[name].Value; theirs != nil && *theirs == t.toConfig.value(name) && !strings.HasPrefix(name, "thermocline.") {
+			values[name] = *theirs
+		}
+	}
+	return values
 }
 
 // inherited lists the settings that come from a broker's defaults, and would act on a copy.

@@ -51,6 +51,8 @@ type mirror struct {
 	patience       time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
+	// unasked are the target's brokers that were down when the defaults were last compared.
+	unasked []int32
 	// Of the round before: what copies ended with, and how long all but the copying took.
 	last     map[place]lastBatch
 	overhead time.Duration

@@ -31,6 +31,8 @@ type survey struct {
 	fromCoordinators, toCoordinators int
 	// fromBrokers and toBrokers are those that each cluster lists as alive.
 	fromBrokers, toBrokers []int32
+	// toStopped are the target's brokers that have replicas, and are down.
+	toStopped []int32
 }
 
 // topic is a topic of the source, and what the target has of it.
@@ -90,6 +92,7 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 
 	s.sourceID = from.Cluster
 	s.fromBrokers, s.toBrokers = from.Brokers.NodeIDs(), to.Brokers.NodeIDs()
+	s.toStopped = stoppedBrokers(to)
 	s.fromCoordinators = len(from.Topics[metadata.OffsetsTopic].Partitions)
 	s.toCoordinators = len(to.Topics[metadata.OffsetsTopic].Partitions)
 

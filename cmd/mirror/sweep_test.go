@@ -156,7 +156,7 @@ func (s *sweep) cutOver(topics string) {
 func (s *sweep) openSecond() {
 	s.prepare(s.prefix + ".*")
 	s.once()
-	must(s.t, s.mirror(s.second).alter(s.ctx, s.second, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: settings.MirrorOf}))
+	must(s.t, s.mirror(s.second).alter(s.ctx, []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: settings.MirrorOf}}, s.second))
 	s.secondOpen = true
 }
 

@@ -135,7 +135,7 @@ func (m *mirror) followTopics(ctx context.Context, s *survey) (grown bool) {
 			m.say.once("%s: not copied, since it does not apply here: %s", t.name, strings.Join(leftOut, ", "))
 		}
 		if len(changes) > 0 {
-			s.add(m.alter(ctx, t.name, changes...), "settings of %s in the target", t.name)
+			s.add(m.alter(ctx, changes, t.name), "settings of %s in the target", t.name)
 		}
 	}
 	return grown
@@ -161,13 +161,13 @@ func (m *mirror) create(ctx context.Context, t *topic) error {
 	return refused(err, r.ErrMessage)
 }
 
-func (m *mirror) alter(ctx context.Context, topic string, changes ...kadm.AlterConfig) error {
-	all, err := m.target.AlterTopicConfigs(ctx, changes, topic)
-	if err != nil {
-		return err
+func (m *mirror) alter(ctx context.Context, changes []kadm.AlterConfig, topics ...string) error {
+	all, err := m.target.AlterTopicConfigs(ctx, changes, topics...)
+	for _, topic := range topics {
+		r, unanswered := all.On(topic, nil)
+		err = cmp.Or(err, unanswered, refused(r.Err, r.ErrMessage))
 	}
-	r, err := all.On(topic, nil)
-	return cmp.Or(err, refused(r.Err, r.ErrMessage))
+	return err
 }
 
 // followStarts deletes in the target what the source has deleted.
