@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -19,7 +20,9 @@ import (
 // checkDefaults notes the settings for which a mirror's value depends on the broker that is asked.
 func (m *mirror) checkDefaults(ctx context.Context, s *survey) {
 	inSource := inheritors(s.mirrors, func(t *topic) config { return t.fromConfig })
-	m.source.compareDefaults(ctx, &s.troubles, "the source", s.fromBrokers, inSource)
+	if byOldLimit := m.source.compareDefaults(ctx, &s.troubles, "the source", s.fromBrokers, inSource); len(byOldLimit) == 2 {
+		m.source.compareOldLimits(ctx, s, byOldLimit[true], byOldLimit[false])
+	}
 
 	inTarget := inheritors(s.mirrors, func(t *topic) config { return t.toConfig })
 	m.target.compareDefaults(ctx, &s.troubles, "the target", s.toBrokers, inTarget)
@@ -106,9 +109,10 @@ func inheritors(topics []*topic, configOf func(*topic) config) (picked []string)
 }
 
 // compareDefaults notes each setting that the topics inherit with different values from different brokers.
-func (c *cluster) compareDefaults(ctx context.Context, list *troubles, where string, brokers []int32, topics []string) {
+// It returns a broker that knows oldTimestampLimit under true, and one that does not under false, if there are such.
+func (c *cluster) compareDefaults(ctx context.Context, list *troubles, where string, brokers []int32, topics []string) map[bool]int32 {
 	if len(brokers) < 2 || len(topics) == 0 {
-		return
+		return nil
 	}
 
 	type inheritance struct{ topic, name string }
@@ -118,12 +122,16 @@ func (c *cluster) compareDefaults(ctx context.Context, list *troubles, where str
 	}
 	firsts := map[inheritance]answer{}
 	noted := map[string]bool{}
+	byOldLimit := map[bool]int32{}
 
 	for _, broker := range brokers {
 		configs, err := c.configsAt(ctx, broker, topics)
 		if list.add(err, "the defaults of broker %d of %s", broker, where) {
 			continue
 		}
+
+		_, knows := configs[topics[0]][oldTimestampLimit]
+		byOldLimit[knows] = broker
 
 		for _, topic := range topics {
 			for _, name := range configs[topic].inherited() {
@@ -136,6 +144,27 @@ func (c *cluster) compareDefaults(ctx context.Context, list *troubles, where str
 					list.add(stuck(fmt.Sprintf("its default is %q on broker %d, and %q on broker %d: give the brokers the same one, "+
 						"or set it there on each topic that inherits it, such as %s", first.value, first.broker, value, broker, topic)), "%s in %s", name, where)
 				}
+			}
+		}
+	}
+	return byOldLimit
+}
+
+// compareOldLimits notes the mirrors whose own oldTimestampLimit holds only on some brokers, amid an upgrade to Kafka 4.
+// The newer ones do not even show it, so any topic may have it.
+func (c *cluster) compareOldLimits(ctx context.Context, s *survey, older, newer int32) {
+	for some := range slices.Chunk(names(s.mirrors), namesAtOnce) {
+		before, olderErr := c.configsAt(ctx, older, some)
+		after, newerErr := c.configsAt(ctx, newer, some)
+		if s.add(cmp.Or(olderErr, newerErr), "the limits on timestamps in the source") {
+			return
+		}
+
+		for _, topic := range some {
+			differs := func(name string) bool { return before[topic].value(name) != after[topic].value(name) }
+			if before[topic].own(oldTimestampLimit) && slices.ContainsFunc(timestampLimits, differs) {
+				s.add(stuck(fmt.Sprintf("its %s holds on broker %d, and not on broker %d: finish the upgrade to Kafka 4, or give the topic that value as %s there",
+					oldTimestampLimit, older, newer, strings.Join(timestampLimits, " and "))), "topic %s in the source", topic)
 			}
 		}
 	}

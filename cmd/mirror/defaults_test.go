@@ -83,6 +83,48 @@ func TestBrokersMustAgreeOnWhatATopicInherits(t *testing.T) {
 	}
 }
 
+func TestAnOldTimestampLimitMustHoldOnAllBrokers(t *testing.T) {
+	const unlimited = "9223372036854775807"
+
+	for _, test := range []struct {
+		newer    int32  // the broker that runs Kafka 4
+		old, new string // the topic's own limits
+		refused  bool
+	}{
+		{2, "5", "", true},
+		{0, "5", unlimited, true},
+		{2, "5", "5", false},
+		{2, "", "", false},
+		{-1, "5", "", false},
+	} {
+		m := &mirror{source: withDefaults(t, "source", func(broker int32) (r kmsg.DescribeConfigsResponseResource) {
+			describe := func(name, own string) {
+				one := kmsg.DescribeConfigsResponseResourceConfig{Name: name, Value: &own, Source: kmsg.ConfigSourceDynamicTopicConfig}
+				if own == "" {
+					one.Value, one.Source = new(unlimited), kmsg.ConfigSourceDefaultConfig
+				}
+				r.Configs = append(r.Configs, one)
+			}
+
+			for _, name := range timestampLimits {
+				describe(name, test.new)
+			}
+			if broker != test.newer {
+				describe(oldTimestampLimit, test.old)
+			}
+			return r
+		})}
+
+		s := &survey{fromBrokers: []int32{0, 1, 2}, mirrors: []*topic{{name: "t", fromConfig: config{"retention.ms": {}}}}}
+		m.checkDefaults(t.Context(), s)
+
+		found := s.first()
+		if (len(found) > 0) != test.refused || test.refused && !(lasts(found[0]) && strings.Contains(found[0].Error(), "finish the upgrade")) {
+			t.Errorf("%+v: found %v", test, found)
+		}
+	}
+}
+
 func TestABrokerThatDoesNotTellItsDefaultsIsWaitedFor(t *testing.T) {
 	source := withDefaults(t, "source", func(broker int32) (r kmsg.DescribeConfigsResponseResource) {
 		if broker == 1 {

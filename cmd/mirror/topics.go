@@ -50,6 +50,11 @@ func (c config) lastCopiedEpoch() int32 {
 	return metadata.FirstEpochBase(map[string]string{settings.EpochBase: c.value(settings.EpochBase)}) - 1
 }
 
+// oldTimestampLimit is the setting that timestampLimits have replaced. Kafka 4 has dropped it.
+const oldTimestampLimit = "message.timestamp.difference.max.ms"
+
+var timestampLimits = []string{"message.timestamp.before.max.ms", "message.timestamp.after.max.ms"}
+
 // translate writes the source's settings as the target does.
 func (c config) translate() {
 	if size := c["retention.bytes"]; strings.HasPrefix(size.MaybeValue(), "-") {
@@ -59,13 +64,13 @@ func (c config) translate() {
 
 	// Before Kafka 3.6, one setting limits timestamps in both directions. Until 4.0 it still holds for a direction
 	// that has no limit of its own. A Thermocline only stores it.
-	both, isOld := c["message.timestamp.difference.max.ms"]
+	both, isOld := c[oldTimestampLimit]
 	if _, isThermocline := c[settings.MirrorOf]; isThermocline || !isOld {
 		return
 	}
 
 	unlimited := strconv.FormatInt(math.MaxInt64, 10)
-	for _, name := range []string{"message.timestamp.before.max.ms", "message.timestamp.after.max.ms"} {
+	for _, name := range timestampLimits {
 		if _, known := c[name]; !known || c.value(name) == unlimited && both.MaybeValue() != unlimited {
 			c[name] = both
 		}
