@@ -48,6 +48,9 @@ func (l limit) parts() (parts []kmsg.AlterClientQuotasRequestEntryEntity) {
 
 // partText writes a part of an entity as `thermocline quota` does.
 func partText(typ string, name *string) string {
+	if name != nil && *name == "*" {
+		return typ + "=* (a name, not the default)"
+	}
 	return typ + "=" + cli.Shown(*cmp.Or(name, new("*")))
 }
 
