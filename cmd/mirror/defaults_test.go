@@ -134,7 +134,7 @@ func TestABrokerThatDoesNotTellItsDefaultsIsWaitedFor(t *testing.T) {
 	})
 
 	s := &survey{}
-	source.compareDefaults(t.Context(), &s.troubles, "the source", []int32{0, 1, 2}, []string{"t"})
+	source.compareDefaults(t.Context(), &s.troubles, "the source", []int32{0, 1}, []string{"t"})
 	expectTrouble(t, s, "broker 1")
 }
 

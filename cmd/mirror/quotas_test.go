@@ -70,6 +70,8 @@ func TestUnsupportedQuotasAreNamed(t *testing.T) {
 	m, said := quotaMirror(t, withQuotas(t, kversion.Stable(),
 		of("user", values{{Key: "producer_byte_rate", Value: 5e6}, {Key: "producer_id_rate", Value: 2}}),
 		of("client-id-prefix", values{{Key: "consumer_byte_rate", Value: 3}}),
+		of("ip", values{{Key: "connection_creation_rate", Value: 4}}), // Kafka takes a host's name.
+		of("client-id", values{{Key: "request_percentage", Value: 1e19}}),
 	))
 
 	if err := m.followQuotas(t.Context(), false); err != nil {
@@ -79,6 +81,8 @@ func TestUnsupportedQuotasAreNamed(t *testing.T) {
 		"copied the quota user=shop producer_byte_rate=5000000",
 		"no such quota: user=shop producer_id_rate=2",
 		"no such quota: client-id-prefix=shop consumer_byte_rate=3",
+		"no such quota: ip=shop connection_creation_rate=4",
+		"no such quota: client-id=shop request_percentage=1",
 	} {
 		if !strings.Contains(said.String(), want) {
 			t.Errorf("expected %q, found:\n%s", want, said)
