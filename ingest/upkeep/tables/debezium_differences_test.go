@@ -241,6 +241,21 @@ func TestAMendedTableNamesAColumnThatHasItsFirstTypeAgain(t *testing.T) {
 	db.expectDifferences("column-retyped:amount older-rows-unchecked")
 }
 
+func TestAMendedTableTakesASimilarNameFromADroppedColumnAtOnce(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 1, asOlder)
+	db.dropColumn("note")
+	db.addColumn("Note", "string", nil)
+	db.set(1, jsonObject{})
+	db.expireTopic()
+	db.upgrade()
+
+	db.set(1, jsonObject{"Note": "new"})
+	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "note:old") {
+		t.Errorf("a dropped column's values pass as the new one's:\n%s", rows)
+	}
+}
+
 func TestAMendedTableWarnsOfANameThatIsUsedAgain(t *testing.T) {
 	t.Parallel()
 	for name := range changedNames {

@@ -171,8 +171,16 @@ func (r *Reader) followLatest(h *shape, at Place) error {
 		return err
 	}
 
+	retiredBefore := len(s.Retired)
 	if h.all.err == nil {
 		r.adopt(h, at, first)
+	}
+
+	// A column of version 0.3.0 that has just been retired may have a name that a field needs, as note has that of Note.
+	if len(s.Retired) > retiredBefore {
+		if err := r.bind(&h.all, h.from); err != nil {
+			return err
+		}
 	}
 	h.currentAt = s.Changes + 1
 	return nil
