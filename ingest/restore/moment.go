@@ -629,7 +629,8 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	}
 
 	// Another site may have been promoted from the same state, and have skipped as many.
-	if o.unknownLives > 0 {
+	// Before a planned promotion, that is one that was undone. Its producers may still run.
+	if o.unknownLives > 0 || o.closedFor != 0 {
 		s.at.ProducerIDs += rand.Int64N(randomProducerIDs)
 	}
 

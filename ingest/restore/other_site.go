@@ -145,7 +145,7 @@ func promotedCopyError(s *successor) error {
 func (p *Promotion) otherPromotions(ctx context.Context) []*successor {
 	var inOld *successor
 	err := p.askOld(ctx, func(ctx context.Context) (err error) {
-		inOld, err = askAbout(ctx, p.Copy, p.Old)
+		inOld, err = p.ask(ctx, p.Old)
 		return err
 	})
 	if err != nil && inOld == nil {
@@ -157,6 +157,17 @@ func (p *Promotion) otherPromotions(ctx context.Context) []*successor {
 		p.warnOnce("the copy does not tell whether another one was promoted. If one was, both sites may give out the same offsets: %v", err)
 	}
 	return nonNil(inOld, successorBy(here))
+}
+
+// ask is askAbout for the copy. If the store tells of no successor, it notes how far that one's history is ahead.
+func (p *Promotion) ask(ctx context.Context, asked object.Store) (*successor, error) {
+	if s, err := askAbout(ctx, p.Copy, asked); s != nil || err != nil {
+		return s, err
+	}
+
+	apart, err := p.claimant().skippedApart(ctx, asked)
+	p.skippedApart = max(p.skippedApart, apart)
+	return nil, err
 }
 
 // askOld does nothing unless the old store responds.
@@ -183,7 +194,7 @@ func (p *Promotion) CheckNoOtherSite(ctx context.Context) error {
 // CheckNotPromoted fails with ErrReplaced if a store tells of the promotion of another copy.
 // AfterLoss then skips that site's offsets too, and Planned does not begin.
 func (p *Promotion) CheckNotPromoted(ctx context.Context, other object.Store) (err error) {
-	if p.sibling, err = askAbout(ctx, p.Copy, other); p.sibling == nil {
+	if p.sibling, err = p.ask(ctx, other); p.sibling == nil {
 		return err
 	}
 	return promotedCopyError(p.sibling)

@@ -52,6 +52,8 @@ type Options struct {
 	unknownLives uint64
 	// successors are what other stores tell of sites that have replaced the cluster.
 	successors []*successor
+	// skippedApart is how many more offsets a site has skipped that goes on beside the cluster.
+	skippedApart int64
 	// jobsApart takes no job back for having read the output of another.
 	jobsApart bool
 }

@@ -56,6 +56,8 @@ type Promotion struct {
 	skipped int64
 	// sibling is what CheckNotPromoted has found, or nil.
 	sibling *successor
+	// skippedApart is the most that claimant.skippedApart has found in a store.
+	skippedApart int64
 	// warned are the warnings that were given.
 	warned []string
 	// unrepaired tells that a planned promotion has found damage which the old store has too.
@@ -193,7 +195,7 @@ func (p *Promotion) Options(ctx context.Context) Options {
 	for _, other := range others {
 		p.warnOf(other)
 	}
-	return Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy, successors: others}
+	return Options{Store: p.Copy, Say: p.Say, unknownLives: livesSinceCopy, successors: others, skippedApart: p.skippedApart}
 }
 
 func (p *Promotion) skipAndCarry(ctx context.Context, o Options) (*Plan, []Returning, error) {
@@ -439,12 +441,29 @@ func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
 	}
 
 	if err := p.CheckNoOtherSite(ctx); err != nil {
-		return fmt.Errorf("the promotion of %s is cancelled, but the old site takes no writes: %w", p.Copy, err)
+		if p.oldSiteIsReplaced(ctx) {
+			return fmt.Errorf("the promotion of %s is cancelled, but the old site takes no writes: %w", p.Copy, err)
+		}
+		return fmt.Errorf("the promotion of %s is cancelled, but the copy is outdated: %w", p.Copy, err)
 	}
 	if p.untold != nil && !p.awaitOpened(ctx) {
 		return fmt.Errorf("%w: %w", errStaysClosed, p.untold)
 	}
 	return nil
+}
+
+// oldSiteIsReplaced tells whether the old store is seen with a fence for its present cluster.
+// That may be a later one than the copy has, as after going back.
+func (p *Promotion) oldSiteIsReplaced(ctx context.Context) bool {
+	var h *storecopy.Handover
+	_ = p.askOld(ctx, func(ctx context.Context) error { // A store that does not tell shows no fence.
+		newest, err := newestHead(ctx, p.Old, p.cluster)
+		if newest != nil {
+			h, err = storecopy.ReadHandover(ctx, p.Old, p.cluster, newest.Owner)
+		}
+		return err
+	})
+	return h.Final()
 }
 
 // awaitOpened tells whether the old store is seen without a request to close. Brokers with store.copy.url write the cancellation there themselves.

@@ -50,13 +50,15 @@ func (p *Plan) SkipOffsets(ctx context.Context, o Options, count int64) (int64, 
 	if count == SkipAuto {
 		count = OffsetsToSkip(p.CompleteUntil)
 
+		ahead := o.skippedApart
 		if p.Replaced != nil {
 			elsewhere, err := offsetsElsewhere(ctx, p, &o)
 			if err != nil {
 				return 0, err
 			}
-			count += max(count, elsewhere)
+			ahead = max(ahead, count, elsewhere)
 		}
+		count += ahead
 	}
 
 	known := highestEnds(p)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -149,4 +150,56 @@ func (c claimant) replacedOnlyIn(ctx context.Context, asked object.Store, presen
 		shared := slices.Contains(here, owner) && owner != cmp.Or(c.owner, storecopy.FirstOwner)
 		return shared || owner == cmp.Or(present, storecopy.FirstOwner)
 	}), err
+}
+
+// skippedApart returns how many more offsets the promotions that a store knows of have skipped than those of the claimant's history.
+//
+// It is for a store that tells of no successor. Say that B and then C were promoted in the place of A, and the claimant
+// is a copy of B. Nothing says that C has replaced B, so that is no reason to refuse. But C's offsets lie ahead of B's.
+func (c claimant) skippedApart(ctx context.Context, asked object.Store) (total int64, _ error) {
+	present, err := newestHead(ctx, asked, c.cluster)
+	if present == nil {
+		return 0, err
+	}
+	theirs, err := skipsIn(ctx, asked, c.cluster)
+	if err != nil {
+		return 0, err
+	}
+	ours, err := skipsIn(ctx, c.store, c.cluster)
+	if err != nil {
+		return 0, err
+	}
+
+	// A replaced site has only the handover of its successor. One of the claimant's own history may have fenced it.
+	last, err := c.otherFor(ctx, asked, present.Owner)
+	if err != nil && !damaged(err) {
+		return 0, err
+	}
+	if last != nil && !slices.Contains(slices.Collect(maps.Values(ours)), last.Skipped) {
+		theirs[cmp.Or(present.Owner, storecopy.FirstOwner)] = last.Skipped
+	}
+
+	for owner, skipped := range theirs {
+		total += max(skipped-ours[owner], 0)
+	}
+	return total, nil
+}
+
+// skipsIn returns the skip of each promotion in a store's history, by the life that it has replaced. Damaged Ends are left out.
+func skipsIn(ctx context.Context, store object.Store, cluster string) (map[string]int64, error) {
+	owners, err := storecopy.ReplacedOwners(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+
+	skips := map[string]int64{}
+	for _, owner := range owners {
+		ends, err := loadEnds(ctx, store, storecopy.EndsKey(cluster, owner))
+		if err == nil {
+			skips[owner] = ends.Skipped
+		} else if !damaged(err) {
+			return nil, err
+		}
+	}
+	return skips, nil
 }

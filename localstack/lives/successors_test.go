@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -179,6 +180,12 @@ func TestAPromotionDoesNotTakeItsOwnEndsForAnothers(t *testing.T) {
 		s.expect(err, object.ErrFull, "")
 
 		s.must(s.open(copied.Store, nil).CheckNotPromoted(s.ctx, elsewhere{copied.Store}))
+
+		// Nor does it take another's for its own.
+		s.sleep(time.Second)
+		other := s.newCopyOf(s.bucket.Store)
+		s.promoteFar(other.Store, nil)
+		s.expectSkipBeyond(s.open(copied.Store, nil), s.newCopyOf(other.Store).Store, largeSkip)
 	})
 }
 
@@ -196,5 +203,76 @@ func TestAPromotionAllowsForAHistoryThatCannotBeRead(t *testing.T) {
 
 		// It counts as one more promotion, whose skip is not known.
 		s.expectSkipBeyond(s.open(second.Store, nil), failing, skipped+2*restore.OffsetsToSkip(time.Now()))
+	})
+}
+
+func TestAPromotionAllowsForASiteBesideItsSource(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		source, beside := s.newCopyOf(s.bucket.Store), s.newCopyOf(s.bucket.Store)
+		_, _, sourceSkip, err := s.open(source.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+
+		s.sleep(time.Second)
+		s.promoteFar(beside.Store, s.bucket.Store)
+		next := s.newCopyOf(beside.Store)
+		s.promoteFar(next.Store, nil)
+
+		// expectSkip promotes a new copy of a site, once with a store as the old one and once as store.copy.url.
+		expectSkip := func(site, asked *bucket, ahead int64) {
+			withOld := s.open(s.newCopyOf(site.Store).Store, s.duplicate(asked).Store)
+			s.must(withOld.CheckNoOtherSite(s.ctx))
+			withCopy := s.open(s.newCopyOf(site.Store).Store, nil)
+			s.must(withCopy.CheckNotPromoted(s.ctx, asked.Store))
+
+			for _, p := range []*restore.Promotion{withOld, withCopy} {
+				plan, _, skipped, err := p.AfterLoss(s.ctx)
+				s.must(err)
+				if want := ahead + restore.OffsetsToSkip(plan.CompleteUntil); skipped != want {
+					s.failf("expected a skip of %d, found %d", want, skipped)
+				}
+			}
+		}
+
+		expectSkip(source, beside, largeSkip-sourceSkip)
+		expectSkip(source, s.bucket, largeSkip-sourceSkip)
+		expectSkip(source, next, 2*largeSkip-sourceSkip)
+
+		// A site that is behind adds nothing, and neither does a copy's own history.
+		expectSkip(beside, source, 0)
+		expectSkip(beside, s.bucket, 0)
+		expectSkip(next, next, 0)
+
+		s.must(s.open(beside.Store, source.Store).Fence(s.ctx))
+		expectSkip(beside, source, 0)
+	})
+}
+
+func TestACancellationDoesNotSayThatARestoredSiteTakesNoWrites(t *testing.T) {
+	inScene(t, func(s scene) {
+		second, _ := s.promoteOneOfTwo()
+		s.restoreIn(s.bucket.Store, restore.Options{IgnorePromotion: true})
+
+		s.expect(s.open(second.Store, s.bucket.Store).Cancel(s.ctx), restore.ErrReplaced, "the copy is outdated")
+	})
+}
+
+// The first may have been undone. If one of its producers runs on, the batches of another with its id count as duplicates.
+func TestTwoPlannedPromotionsGiveOutDifferentProducerIDs(t *testing.T) {
+	scripted(t, func(l *life) {
+		s := scene{l, &bucket{Store: l.backup.store, life: l}}
+		finish := l.stallPlanned()
+
+		producerIDs := func() int64 {
+			plan, _, err := s.open(s.duplicate(s.to).Store, s.duplicate(s.bucket).Store).Planned(s.ctx, time.Minute)
+			s.must(err)
+			return partition.StoredOf(plan.Shards[0].State).ProducerIDs()
+		}
+
+		first, second := producerIDs(), producerIDs()
+		s.must(finish())
+		if first == second {
+			s.failf("expected other producer ids, found those from %d on twice", first)
+		}
 	})
 }
