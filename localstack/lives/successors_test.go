@@ -276,3 +276,13 @@ func TestTwoPlannedPromotionsGiveOutDifferentProducerIDs(t *testing.T) {
 		}
 	})
 }
+
+func TestACopyTakesNothingFromAnotherSiteThatHasAsManyCheckpoints(t *testing.T) {
+	inScene(t, func(s scene) {
+		beside, _ := s.promoteOneOfTwo()
+		s.promoteFar(beside.Store, nil)
+
+		copied := s.newCopyOf(s.to.Store)
+		s.expect(s.round(restore.CopyOptions{From: beside.Store, To: copied.Store}), nil, "their histories differ")
+	})
+}

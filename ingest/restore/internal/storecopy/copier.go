@@ -155,6 +155,11 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 			return false, err
 		}
 	}
+	if opened && len(r.fresh) == 0 {
+		if err := checkSameLife(ctx, r); err != nil {
+			return false, err
+		}
+	}
 	if err := r.copySnapshots(ctx); err != nil {
 		return false, err
 	}

@@ -37,6 +37,26 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 	return nil
 }
 
+// checkSameLife is for a source that has no newer checkpoint than the copy. Two sites that were promoted from
+// one cluster count on from about the same number, so the source's checkpoint of that number may be another one.
+func checkSameLife(ctx context.Context, r *round) error {
+	if r.last == nil {
+		return nil
+	}
+
+	there, err := archive.ReadHead(ctx, r.o.From, r.cluster, r.last.Checkpoint)
+	switch {
+	case lost(err):
+		return nil
+	case err != nil:
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	case there.Owner != r.last.Owner:
+		return fmt.Errorf("the source %s has another checkpoint %d than the copy, so their histories differ. "+
+			"Keep this copy, and begin another in an empty place: %w", r.o.From, there.Number, ErrRefused)
+	}
+	return nil
+}
+
 // replacedADescendant tells that the source has taken the place of a life that was restored from the copy's.
 func replacedADescendant(ctx context.Context, r *round) (bool, error) {
 	keys, err := earlierEnds(ctx, r.o.From, r.cluster, r.newest().Owner)
