@@ -43,8 +43,11 @@ type database struct {
 	converter string
 	// name is the table's, and database that of its database.
 	name, database string
-	lsn            int64
-	keyless        bool
+	// connector is Debezium's. Its records have the columns in the order of arrange, if that is set.
+	connector string
+	arrange   func([]dbColumn) []dbColumn
+	lsn       int64
+	keyless   bool
 	// fullIdentity is REPLICA IDENTITY FULL.
 	fullIdentity bool
 	// hasAwkwardNames tells that the table must change some. selectAll then returns the source's names.
@@ -56,7 +59,7 @@ type database struct {
 
 func newDatabase(t *testing.T, partitions int, columns ...dbColumn) *database {
 	db := &database{
-		typedTable: newTypedTable(t), clock: new(time.Unix(1e9, 0)), converter: withSchemas, name: "items",
+		typedTable: newTypedTable(t), clock: new(time.Unix(1e9, 0)), converter: withSchemas, name: "items", connector: "postgresql",
 		columns: append([]dbColumn{{"id", "int32"}}, columns...), data: map[int]map[string]any{},
 		held: map[int][]batch.Batch{}, slow: map[int]bool{},
 	}
@@ -146,18 +149,23 @@ func (db *database) send(op string, id int, after jsonObject, headers ...batch.H
 		key = db.convert("key", connectFields(db.columns[:1]), avroFields(db.columns[:1]), jsonObject{db.columns[0].name: id})
 	}
 
+	all := db.columns
+	if db.arrange != nil {
+		all = db.arrange(all)
+	}
+
 	connect := []jsonObject{
-		{"field": "before", "type": "struct", "fields": connectFields(db.columns)},
-		{"field": "after", "type": "struct", "fields": connectFields(db.columns)},
+		{"field": "before", "type": "struct", "fields": connectFields(all)},
+		{"field": "after", "type": "struct", "fields": connectFields(all)},
 		{"field": "source", "type": "struct", "fields": connectFields(sourceColumns)},
 		{"field": "op", "type": "string"},
 	}
 	avro := []jsonObject{
-		{"name": "after", "type": []any{"null", jsonObject{"type": "record", "name": "Value", "fields": avroFields(db.columns)}}},
+		{"name": "after", "type": []any{"null", jsonObject{"type": "record", "name": "Value", "fields": avroFields(all)}}},
 		{"name": "source", "type": jsonObject{"type": "record", "name": "Source", "fields": avroFields(sourceColumns)}},
 		{"name": "op", "type": "string"},
 	}
-	source := jsonObject{"connector": "postgresql", "db": db.database, "table": db.name, "lsn": db.lsn, "ts_ms": db.clock.UnixMilli()}
+	source := jsonObject{"connector": db.connector, "db": db.database, "table": db.name, "lsn": db.lsn, "ts_ms": db.clock.UnixMilli()}
 
 	payload := jsonObject{"after": after, "source": source, "op": op}
 	if db.fullIdentity && op == "u" {

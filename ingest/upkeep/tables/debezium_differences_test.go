@@ -13,6 +13,7 @@ import (
 	"thermocline/metadata/settings"
 	"thermocline/tiering"
 	"thermocline/tiering/object/memory"
+	"thermocline/wal/batch"
 )
 
 func (db *database) remedies() string {
@@ -279,14 +280,16 @@ func TestAMendedTableWarnsOfANameThatIsUsedAgain(t *testing.T) {
 
 func TestAFormerColumnDoesNotTakeTheNameOfANewOne(t *testing.T) {
 	t.Parallel()
-	db := shop(t, 1)
-	db.dropColumn("note")
-	db.addColumn("note", "int32", nil)
-	db.addColumn("note__dropped", "string", nil)
-	db.set(1, jsonObject{"note__dropped": "new"})
+	for _, name := range []string{"note__dropped", "Note__Dropped"} {
+		db := shop(t, 1)
+		db.dropColumn("note")
+		db.addColumn("note", "int32", nil)
+		db.addColumn(name, "string", nil)
+		db.set(1, jsonObject{name: "new"})
 
-	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "note__dropped:old") || !strings.Contains(rows, "note__dropped:new") {
-		t.Errorf("expected only the new value in note__dropped, found\n%s", rows)
+		if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "note__dropped:old") || !strings.Contains(rows, name+":new") {
+			t.Errorf("expected only the new value in %s, found\n%s", name, rows)
+		}
 	}
 }
 
@@ -433,6 +436,97 @@ func TestConnectsIndexShowsThatAColumnWasAddedAgain(t *testing.T) {
 	if rows, said := lines(db.selectAll(v)), kindsOf(v.Differences(db.topic)); rows != want || said != "column-reused:amount" {
 		t.Errorf("expected a new column amount, found the differences %q and\n%s", said, rows)
 	}
+}
+
+// putFirst has MySQL's table begin with the columns that followed the first n.
+func (db *database) putFirst(n int) {
+	db.arrange = func(all []dbColumn) []dbColumn { return slices.Concat(all[n:], all[:n]) }
+}
+
+func TestAColumnThatComesBeforeTheKeyIsTheOneThatHasMoved(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, 1, dbColumn{"note", "string"})
+	db.connector = "mysql"
+	db.set(1, jsonObject{"note": "old"})
+
+	db.dropColumn("note")
+	db.addColumn("note", "string", nil)
+	db.putFirst(1)
+	db.set(2, jsonObject{"note": "new"})
+	db.expectDifferences("column-reused:note")
+}
+
+func TestColumnsOfANewTypeDisplaceNoOthers(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, 1, dbColumn{"amount", "int32"}, dbColumn{"tax", "int32"})
+	db.connector = "mysql"
+	db.set(1, jsonObject{})
+
+	db.columns[1].kind, db.columns[2].kind = "string", "string"
+	db.putFirst(1)
+	db.set(2, jsonObject{})
+	db.expectDifferences("column-retyped:amount column-retyped:tax")
+}
+
+// holdBack runs some changes, and returns what lets their records reach the store.
+func (db *database) holdBack(changes func()) (release func()) {
+	for p := range db.log.batches {
+		db.slow[p] = true
+	}
+	changes()
+
+	held := db.held
+	db.held, db.slow = map[int][]batch.Batch{}, map[int]bool{}
+	return func() {
+		for p, batches := range held {
+			db.held[p] = batches
+			db.release(p)
+		}
+	}
+}
+
+func TestALateRecordShowsThatAMendedTablesColumnWasAddedAgain(t *testing.T) {
+	t.Parallel()
+	db := shop(t, 3, asOlder)
+	db.expireTopic()
+	db.upgrade()
+
+	db.dropColumn("note")
+	release := db.holdBack(func() { db.set(1, jsonObject{}) })
+	db.addColumn("note", "string", nil)
+	db.set(2, jsonObject{"note": "new"})
+	db.work()
+
+	release()
+	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "note:old") {
+		t.Errorf("a dropped column's values pass as the new one's:\n%s", rows)
+	}
+	db.expectDifferences("column-added:note column-reused:note older-rows-unchecked")
+}
+
+func TestALateTypeSeparatesTheValuesBeforeItFromThoseAfter(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, 3, dbColumn{"amount", "int32"})
+	db.converter = withoutSchemas
+	db.registerColumns(dbColumn{"amount", "string"})
+
+	releaseFirst := db.holdBack(func() { db.set(1, jsonObject{"amount": 7}) })
+	db.dropColumn("amount")
+	db.addColumn("amount", "string", nil)
+	releaseSecond := db.holdBack(func() { db.set(2, jsonObject{"amount": "some"}) })
+	db.dropColumn("amount")
+	db.addColumn("amount", "int32", nil)
+	db.set(3, jsonObject{"amount": 8})
+
+	db.work()
+	releaseFirst()
+	db.work()
+	releaseSecond()
+
+	if rows := lines(db.selectAll(db.catchUp())); strings.Contains(rows, "amount:7") {
+		t.Errorf("a dropped column's value passes as the new one's:\n%s", rows)
+	}
+	db.followAdvice()
 }
 
 func TestRowsFromBeforeTheTableHadAKeyAreRemoved(t *testing.T) {

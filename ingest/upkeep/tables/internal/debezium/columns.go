@@ -227,7 +227,7 @@ func (r *Reader) queriedColumn(typed []columns.Field, f columns.Field) (id int, 
 // goneColumns returns the source's columns that the records of a shape no longer have, each with the reason.
 func (r *Reader) goneColumns(h *shape) (gone []Difference) {
 	s := r.source
-	moved := s.moved(h, false)
+	moved := r.moved(h, false)
 
 	var dropped []Column
 	for _, c := range s.Columns {
@@ -279,7 +279,8 @@ func (r *Reader) typeOf(id int) columns.Type {
 
 // moved tells for each field of a shape whether it has left its place among the source's columns.
 // Then it was most likely dropped and added again. Of (id, note, price) and (id, price, note), that is note.
-func (s *Source) moved(h *shape, late bool) []bool {
+func (r *Reader) moved(h *shape, late bool) []bool {
+	s := r.source
 	moved := make([]bool, len(h.all.fields))
 	if !h.from.HasOrder() || s.Unordered {
 		return moved
@@ -289,17 +290,21 @@ func (s *Source) moved(h *shape, late bool) []bool {
 	}
 
 	// The longest run of fields in their former order stays. longest[i] is that of the one which begins with field i.
+	// A field of another type has lost its column anyway, so it must not push others out of the run.
 	places := make([]int, len(moved))
+	weights := make([]int, len(moved))
 	longest := make([]int, len(moved))
 	for i, f := range slices.Backward(h.all.fields) {
-		if places[i] = s.column(f.Name); places[i] < 0 {
+		if places[i] = s.column(f.Name); places[i] < 0 || !r.table.Fits(s.Columns[places[i]].ID, f.Type) {
+			places[i] = -1
 			continue
 		}
 
-		longest[i] = 1
+		weights[i] = s.weight(f.Name)
+		longest[i] = weights[i]
 		for j := i + 1; j < len(places); j++ {
 			if places[j] > places[i] {
-				longest[i] = max(longest[i], longest[j]+1)
+				longest[i] = max(longest[i], longest[j]+weights[i])
 			}
 		}
 	}
@@ -307,12 +312,20 @@ func (s *Source) moved(h *shape, late bool) []bool {
 	left, last := slices.Max(append(longest, 0)), -1
 	for i, place := range places {
 		if place > last && longest[i] == left {
-			left, last = left-1, place
+			left, last = left-weights[i], place
 		} else {
 			moved[i] = place >= 0
 		}
 	}
 	return moved
+}
+
+// weight is what a column adds to the length of a run. If it has changed places with the key, that is the less likely to be new.
+func (s *Source) weight(name string) int {
+	if s.inKey(name) {
+		return 3
+	}
+	return 2
 }
 
 // appended is moved for PostgreSQL.
@@ -382,6 +395,9 @@ func (r *Reader) adopt(h *shape, at Place, first bool) {
 		}
 
 		c.ID, c.Assumed = h.all.ids[i], false
+		if slices.Contains(s.Inherited, c.ID) { // Its values are older than this record, and maybe than a late one that lacks it.
+			c.Since, c.Typed = Place{}, Place{}
+		}
 		all = append(all, c)
 	}
 	s.Columns, s.Unordered = all, !h.from.HasOrder()

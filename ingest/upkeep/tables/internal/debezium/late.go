@@ -22,7 +22,7 @@ func (r *Reader) followLate(h *shape, at Place) (*binding, error) {
 		return nil, err
 	}
 
-	moved := r.source.moved(h, true)
+	moved := r.moved(h, true)
 	fills := make([]byte, len(h.all.fields))
 	for i, f := range h.all.fields {
 		belongs, err := r.belongs(f, at, moved[i], h.from)
@@ -140,7 +140,7 @@ func (r *Reader) noteAbsence(c *Column, at Place, from *columns.Decoder) error {
 	}
 
 	s.Note(Reused, c.Name, max(s.Newest, at.Sent))
-	c.Since = s.Latest
+	c.Since, c.Typed = s.Latest, s.Latest
 	return r.replace(c, r.typeOf(c.ID), from)
 }
 

@@ -173,7 +173,9 @@ func (r *Reader) readDecoded(row *iceberg.Row, from *columns.Decoder, v columns.
 	}
 
 	if from.Unordered {
-		r.noteTypes(ev.row, b, at)
+		if err := r.noteTypes(ev.row, b, at); err != nil {
+			return err
+		}
 	}
 	if row.Decoded.Deleted {
 		return nil
@@ -185,12 +187,22 @@ func (r *Reader) readDecoded(row *iceberg.Row, from *columns.Decoder, v columns.
 }
 
 // noteTypes notes the columns whose types a row shows by having a value.
-func (r *Reader) noteTypes(row columns.Value, b *binding, at Place) {
+func (r *Reader) noteTypes(row columns.Value, b *binding, at Place) error {
 	for i, id := range b.ids {
-		if item(row, b.sources[i]).Set {
-			r.source.noteShown(id, i, at)
+		c := r.source.withID(id, i)
+		if c == nil || !item(row, b.sources[i]).Set {
+			continue
+		}
+
+		c.noteShown(at)
+		if compare(at, c.Typed) < 0 {
+			if r.Assists {
+				return ErrAltered
+			}
+			c.Typed = at
 		}
 	}
+	return nil
 }
 
 // deletesDocument tells a deletion in MongoDB's envelope. That has a document as text, so the others stay whole.

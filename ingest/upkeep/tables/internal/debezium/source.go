@@ -69,7 +69,7 @@ type Column struct {
 	// It was added after the place After, if that is known, and no later than Since.
 	After *Place `json:"after,omitempty"`
 	Since Place  `json:"since"`
-	// Typed is the place of the record that has given it its type. An earlier null moves Since, and shows no type.
+	// Typed is the place of the record that has given it its type, or of an earlier value. An earlier null moves Since, and shows no type.
 	Typed Place `json:"typed"`
 	// Shown is the last place known to have that type. Without schemas only a value shows one, so it is zero while there were only nulls.
 	Shown Place `json:"shown,omitzero"`
@@ -124,14 +124,18 @@ func (s *Source) column(name string) int {
 // deletions name all columns, but those of programs that imitate it may have the key alone.
 func (s *Source) exceedsKey(fields []columns.Field, row columns.Value) bool {
 	for i, v := range row.Items {
-		hasField := func(form KeyForm) bool {
-			return slices.ContainsFunc(form.Fields, func(f KeyField) bool { return f.Name == fields[i].Name })
-		}
-		if (v.Set || v.Null) && !slices.ContainsFunc(s.Keys, hasField) {
+		if (v.Set || v.Null) && !s.inKey(fields[i].Name) {
 			return true
 		}
 	}
 	return false
+}
+
+// inKey tells whether any key has had a field.
+func (s *Source) inKey(name string) bool {
+	return slices.ContainsFunc(s.Keys, func(form KeyForm) bool {
+		return slices.ContainsFunc(form.Fields, func(f KeyField) bool { return f.Name == name })
+	})
 }
 
 // noteComplete is told of a record whose fields are all known.
@@ -141,14 +145,22 @@ func (s *Source) noteComplete(at Place) {
 	}
 }
 
-// noteShown is told of a record without a schema that has a value for a column. That mostly has the same position.
-func (s *Source) noteShown(id, position int, at Place) {
+// noteShown is told of a record without a schema that has a value for a column.
+func (c *Column) noteShown(at Place) {
+	if compare(at, c.Shown) > 0 {
+		c.Shown = at
+	}
+}
+
+// withID returns a column, or nil. It mostly has the position that a record gives it.
+func (s *Source) withID(id, position int) *Column {
 	if position >= len(s.Columns) || s.Columns[position].ID != id {
 		position = slices.IndexFunc(s.Columns, func(c Column) bool { return c.ID == id })
 	}
-	if position >= 0 && compare(at, s.Columns[position].Shown) > 0 {
-		s.Columns[position].Shown = at
+	if position < 0 {
+		return nil
 	}
+	return &s.Columns[position]
 }
 
 // Merge adds what another broker has seen of some records. It began with a copy of s, and Changes has stayed the same in both.
@@ -167,7 +179,9 @@ func (s *Source) Merge(other *Source) {
 	s.NewestKeyless = max(s.NewestKeyless, other.NewestKeyless)
 
 	for i, c := range other.Columns {
-		s.noteShown(c.ID, i, c.Shown)
+		if own := s.withID(c.ID, i); own != nil {
+			own.noteShown(c.Shown)
+		}
 	}
 	for i, form := range other.Keys[:min(len(other.Keys), len(s.Keys))] {
 		s.Keys[i].Newest = max(s.Keys[i].Newest, form.Newest)
