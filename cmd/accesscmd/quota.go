@@ -117,6 +117,14 @@ type listedQuota struct {
 	Value  float64 `json:"value"`
 }
 
+// shownValue is the value as `quota set` takes it, without an exponent.
+func (q listedQuota) shownValue() string {
+	if strings.HasSuffix(q.Quota, "_byte_rate") {
+		return settings.ByteRate(q.Value).String()
+	}
+	return strconv.FormatFloat(q.Value, 'f', -1, 64)
+}
+
 // shownName keeps the default apart from the name *, which other tools can give a quota.
 func shownName(name *string) string {
 	switch {
@@ -152,11 +160,7 @@ func (o *options) listQuotas(cmd *cobra.Command) error {
 	return o.output.Print(cmd, list, func(out io.Writer) error {
 		w := cli.Table(out, "ENTITY", "QUOTA", "VALUE")
 		for _, q := range list {
-			var value any = q.Value
-			if strings.HasSuffix(q.Quota, "_byte_rate") {
-				value = settings.Bytes(q.Value)
-			}
-			fmt.Fprintf(w, "%s\t%s\t%v\n", q.Entity, q.Quota, value)
+			fmt.Fprintf(w, "%s\t%s\t%s\n", q.Entity, q.Quota, q.shownValue())
 		}
 		return w.Flush()
 	})

@@ -39,6 +39,15 @@ func ParseBytes(v string) (Bytes, error) {
 	return Bytes(n), nil
 }
 
+// ByteRate converts a quota, which the protocol has as a float. The largest, Java's Long.MAX_VALUE,
+// is rounded up there, to a number that would overflow.
+func ByteRate(quota float64) Bytes {
+	if quota >= math.MaxInt64 {
+		return math.MaxInt64
+	}
+	return Bytes(quota)
+}
+
 // String writes the size with the largest unit that divides it.
 func (b Bytes) String() string {
 	for i := 3; i >= 0; i-- {

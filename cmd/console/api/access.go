@@ -12,6 +12,7 @@ import (
 	"thermocline/cmd/admin/gate"
 	"thermocline/cmd/console/survey"
 	"thermocline/ingest/login"
+	"thermocline/metadata/settings"
 )
 
 // Users are a page of those who have a password.
@@ -191,7 +192,7 @@ func listLimits(c *call, _ Nothing) (out Limits, _ error) {
 	for _, q := range quotas {
 		for _, v := range q.Values {
 			if name := q.Entity[0].Name; name != nil && v.Key == limitQuota {
-				out.Limits = append(out.Limits, Limit{*name, int64(v.Value)})
+				out.Limits = append(out.Limits, Limit{*name, int64(settings.ByteRate(v.Value))})
 			}
 		}
 	}

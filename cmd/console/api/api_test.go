@@ -265,6 +265,9 @@ func (r *rig) replay(t *testing.T) {
 	rows, err := parquet.Read[parquetfile.Row](bytes.NewReader(file), int64(len(file)))
 	must(t, expect(len(rows) == inFebruary, "Parquet: %d rows, %v", len(rows), err))
 
+	r.do(t, "POST /limits", `{"client_id": "slow", "bytes_per_second": 9223372036854775807}`)
+	await(t, r, "/limits", func(l api.Limits) bool { return len(l.Limits) == 1 && l.Limits[0].Rate == 1<<63-1 })
+
 	for n, rate := range []int{5000, 0} {
 		r.do(t, "POST /limits", fmt.Sprintf(`{"client_id": "slow", "bytes_per_second": %d}`, rate))
 		await(t, r, "/limits", func(l api.Limits) bool { return len(l.Limits) == 1-n })

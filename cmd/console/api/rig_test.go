@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -231,7 +232,7 @@ func (r *rig) fits(s *schema, v any, at string) (err error) {
 			err = errors.Join(err, r.fits(s.Items, item, at+"[]"))
 		}
 	case float64:
-		if is = "number"; s.Type == "integer" && v == float64(int64(v)) {
+		if is = "number"; s.Type == "integer" && v == math.Trunc(v) && math.Abs(v) <= math.MaxInt64 {
 			is = s.Type
 		}
 	case string:

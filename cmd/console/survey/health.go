@@ -365,14 +365,16 @@ func named[T ~int32 | ~uint32](kind string, ids []T) string {
 
 // Span says a number of seconds roughly, in the unit that people would use.
 func Span(seconds float64) string {
-	switch d := time.Duration(seconds * float64(time.Second)); {
-	case d < 2*time.Minute:
+	const minute, hour, day = 60, 3600, 86400 // A time.Duration overflows at 292 years.
+
+	switch {
+	case seconds < 2*minute:
 		return fmt.Sprintf("%.0f s", seconds)
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%.0f min", d.Minutes())
-	case d < 48*time.Hour:
-		return fmt.Sprintf("%.0f h", d.Hours())
+	case seconds < 2*hour:
+		return fmt.Sprintf("%.0f min", seconds/minute)
+	case seconds < 2*day:
+		return fmt.Sprintf("%.0f h", seconds/hour)
 	default:
-		return fmt.Sprintf("%.0f days", d.Hours()/24)
+		return fmt.Sprintf("%.0f days", seconds/day)
 	}
 }
