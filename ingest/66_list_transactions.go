@@ -49,6 +49,9 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 	left := newCountdown(len(slots), func() {
 		stop()
 		r.FinishLater(func() kmsg.Response { // the connection's writer sorts out, no coordinator
+			if hidesAProducer(r, req, resp) {
+				resp.TransactionStates, resp.ErrorCode = nil, kerr.TransactionalIDAuthorizationFailed.Code
+			}
 			s.sortOut(r, resp, matches)
 			return resp
 		})
@@ -79,6 +82,17 @@ func (s *transactionHandler) handleListTransactions(r *wire.Request, req *kmsg.L
 		}
 		c.Fail(k)
 	}
+}
+
+// hidesAProducer tells that a client asks for a complete list of some producers' ids, and may not see one of them.
+// If that id were just left out, `txn find-hanging` would take its live transaction for a hanging one.
+func hidesAProducer(r *wire.Request, req *kmsg.ListTransactionsRequest, resp *kmsg.ListTransactionsResponse) bool {
+	if !asksForListedSlots(&req.UnknownTags) || len(req.ProducerIDFilters) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(resp.TransactionStates, func(t kmsg.ListTransactionsResponseTransactionState) bool {
+		return !r.Could(acl.Describe, acl.TransactionalID(t.TransactionalID))
+	})
 }
 
 // sortOut leaves the ids that the client may see and has asked for, in order. An expression

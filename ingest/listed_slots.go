@@ -12,12 +12,15 @@ type listedSlots []byte
 // trackListedSlots adds that field to a response if the request asks for it. It is filled as the slots respond.
 func trackListedSlots(slots int, request, response *kmsg.Tags) listedSlots {
 	listed := make(listedSlots, slots)
-	request.Each(func(tag uint32, _ []byte) {
-		if tag == metadata.ListedSlotsTag {
-			response.Set(tag, listed)
-		}
-	})
+	if asksForListedSlots(request) {
+		response.Set(metadata.ListedSlotsTag, listed)
+	}
 	return listed
+}
+
+func asksForListedSlots(request *kmsg.Tags) (asks bool) {
+	request.Each(func(tag uint32, _ []byte) { asks = asks || tag == metadata.ListedSlotsTag })
+	return asks
 }
 
 func (l listedSlots) add(slot uint32) {

@@ -180,5 +180,6 @@ func TestTheConsoleSaysThatAStoppedBrokersLagsAreMissing(t *testing.T) {
 		return nil
 	})
 	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Partial && len(l.Groups) > 0 && l.Groups[0].Incomplete })
+	awaitPage(w, "/transactions", func(l api.Transactions) bool { return l.Partial })
 	awaitPage(w, "/topics/orders", func(topic api.TopicDetail) bool { return topic.LagsIncomplete })
 }

@@ -18,6 +18,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/cmd/cli/groups"
 	"thermocline/cmd/internal/slotlist"
+	"thermocline/metadata"
 )
 
 const (
@@ -169,7 +170,7 @@ func listGroups(ctx context.Context, adm groupClient, w io.Writer, within time.D
 		if err := cmp.Or(err, missing.Err("groups")); err != nil {
 			return err
 		}
-		return checkOffsetsTopic(ctx, adm.Client)
+		return checkCoordinators(ctx, adm.Client, "groups", metadata.OffsetsTopic)
 	})
 	var shards *kadm.ShardErrors
 	if err == nil || !errors.As(err, &shards) || shards.AllFailed {

@@ -79,7 +79,7 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 		Args:    cobra.NoArgs,
 		PreRunE: func(*cobra.Command, []string) error { return knownWords("--state", states, txnStates) },
 		RunE: runWithClient(&o.Cluster, func(cmd *cobra.Command, adm groupClient, _ []string) error {
-			listed, failed := listTxns(cmd.Context(), adm, nil)
+			listed, _, failed := listTxns(cmd.Context(), adm, nil, coordinatorWithin)
 			out := []listedTxn{}
 			for _, t := range listed.Sorted() {
 				if wanted(states, t.State) {
@@ -101,17 +101,24 @@ partitions are being told; CompleteCommit and CompleteAbort say how the last one
 }
 
 // listTxns asks every broker for the transactional ids that it coordinates: of some
-// producers, or all.
-func listTxns(ctx context.Context, adm groupClient, producers []int64) (all kadm.ListedTransactions, err error) {
-	err = patiently(ctx, time.Now().Add(coordinatorWithin), func() error {
+// producers, or all. confirmed tells that the brokers have said that the list covers every slot.
+func listTxns(ctx context.Context, adm groupClient, producers []int64, within time.Duration) (all kadm.ListedTransactions, confirmed bool, err error) {
+	err = patiently(ctx, time.Now().Add(within), func() error {
 		listed, missing, err := slotlist.Transactions(ctx, adm.kafka, producers)
-		all = listed
+		all, confirmed = listed, missing == 0
+		if err == nil && missing == slotlist.Unknown {
+			return checkCoordinators(ctx, adm.Client, "transactional ids", transactionsTopic)
+		}
 		return cmp.Or(err, missing.Err("transactional ids"))
 	})
-	if err != nil {
-		return all, fmt.Errorf("not every broker has listed its transactions: %w", cli.Refused(err, ""))
+
+	if errors.As(err, new(*kadm.ShardErrors)) {
+		err = cli.Refused(err, "") // The other errors have their own explanation.
 	}
-	return all, nil
+	if err != nil {
+		return all, false, fmt.Errorf("not every broker has listed its transactions: %w", err)
+	}
+	return all, confirmed, nil
 }
 
 // describedTxn is what a coordinator knows of a transactional id.

@@ -31,6 +31,8 @@ type openTxn struct {
 	ID string `json:"transactional_id,omitempty"`
 
 	coordinatorEpoch int32
+	// doubtful tells that its producer was in no list of ids, and that the lists may have been partial.
+	doubtful bool
 }
 
 func txnFindHanging(o *txnOptions) *cobra.Command {
@@ -59,6 +61,10 @@ there forever. Those that are merely slow are not listed; see thermocline txn li
 			hanging, err := findHanging(cmd.Context(), adm, scope, older)
 			if err != nil {
 				return err
+			}
+			if slices.ContainsFunc(hanging, func(t openTxn) bool { return t.doubtful }) {
+				fmt.Fprintln(cmd.ErrOrStderr(), "thermocline: those without a transactional id may be live: these brokers do not say whether they have listed every id. "+
+					"Before you abort one, look again as a user who may describe all transactional ids, while no broker starts or stops")
 			}
 			return o.output.Print(cmd, hanging, func(w io.Writer) error {
 				if len(hanging) == 0 {
@@ -169,7 +175,7 @@ func unknownToCoordinators(ctx context.Context, adm groupClient, open []openTxn)
 		producers = append(producers, t.Producer)
 	}
 	slices.Sort(producers)
-	listed, err := listTxns(ctx, adm, slices.Compact(producers))
+	listed, confirmed, err := listTxns(ctx, adm, slices.Compact(producers), coordinatorWithin)
 	if err != nil {
 		return nil, err // one that was not listed would be taken for hanging
 	}
@@ -180,6 +186,11 @@ func unknownToCoordinators(ctx context.Context, adm groupClient, open []openTxn)
 			return nil, fmt.Errorf("transactional id %s: %w", cli.Shown(l.TxnID), err)
 		}
 		known[l.ProducerID] = d
+	}
+
+	for i, t := range open {
+		open[i].ID = known[t.Producer].ID
+		open[i].doubtful = !confirmed && open[i].ID == ""
 	}
 	return slices.DeleteFunc(open, func(t openTxn) bool {
 		d, ok := known[t.Producer]

@@ -5,14 +5,18 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"net/netip"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
+	"thermocline/metadata"
 )
 
 // startTxn leaves a transaction open with a record in seeded/1.
@@ -169,5 +173,94 @@ func TestLagNamesAnOpenTransaction(t *testing.T) {
 	mustCLI(t, "", "txn", "abort", "payments-0", "-b", b)
 	if out := mustCLI(t, "", "group", "lag", "audit", "-b", b); strings.Contains(out, "transaction") {
 		t.Errorf("after its end:\n%s", out)
+	}
+}
+
+// Apache Kafka and 0.3.0 do not say which slots they have listed.
+func TestAListOfTransactionsFailsWhileTheirTopicLacksALeader(t *testing.T) {
+	for _, c := range []struct {
+		leaders map[string]int32
+		fails   bool
+	}{
+		{map[string]int32{metadata.OffsetsTopic: -1}, true},
+		{map[string]int32{metadata.OffsetsTopic: 0, transactionsTopic: -1}, true},
+		{map[string]int32{metadata.OffsetsTopic: -1, transactionsTopic: 0}, false},
+	} {
+		fake, adm, b := controlled(t)
+		fake.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			fake.KeepControl()
+			resp := req.ResponseKind().(*kmsg.MetadataResponse)
+			address := netip.MustParseAddrPort(b)
+			resp.Brokers = []kmsg.MetadataResponseBroker{{Host: address.Addr().String(), Port: int32(address.Port())}}
+
+			for topic, leader := range c.leaders {
+				resp.Topics = append(resp.Topics, kmsg.MetadataResponseTopic{Topic: &topic, Partitions: []kmsg.MetadataResponseTopicPartition{{Leader: leader}}})
+			}
+			return resp, nil, true
+		})
+
+		if _, _, err := listTxns(t.Context(), adm, nil, 0); (err != nil) != c.fails {
+			t.Errorf("with the leaders %v, found %v", c.leaders, err)
+		}
+	}
+}
+
+func TestAHangingTransactionIsDoubtedUnlessTheListIsConfirmed(t *testing.T) {
+	for _, confirmed := range []bool{false, true} {
+		fake, _, b := controlled(t)
+		startTxn(t, b, "payments-0")
+		fake.ControlKey(kmsg.ListTransactions.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+			if confirmed {
+				resp.UnknownTags.Set(metadata.ListedSlotsTag, []byte{1})
+			}
+			return resp, nil, true
+		})
+
+		var said strings.Builder
+		cmd := root()
+		cmd.SetOut(&said)
+		cmd.SetErr(&said)
+		cmd.SetArgs([]string{"txn", "find-hanging", "--older", "0s", "-b", b})
+		err := cmd.ExecuteContext(t.Context())
+
+		if out := said.String(); err != nil || !strings.Contains(out, "to end one") || strings.Contains(out, "may be live") == confirmed {
+			t.Errorf("confirmed %v: found %v\n%s", confirmed, err, out)
+		}
+	}
+}
+
+func TestAHangingTransactionIsNamedIfItsProducerIsKnown(t *testing.T) {
+	_, adm, b := controlled(t)
+	producer, _, err := startTxn(t, b, "payments-0").ProducerID(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	hanging, err := unknownToCoordinators(t.Context(), adm, []openTxn{{Topic: "seeded", Partition: 2, Producer: producer}})
+	if err != nil || len(hanging) != 1 || hanging[0].ID != "payments-0" || hanging[0].doubtful {
+		t.Errorf("expected a transaction of payments-0, found %+v, %v", hanging, err)
+	}
+}
+
+func TestAPartialListOfTransactionsIsAnError(t *testing.T) {
+	fake, adm, b := controlled(t)
+	startTxn(t, b, "payments-0")
+
+	fake.ControlKey(kmsg.ListTransactions.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		resp := req.ResponseKind().(*kmsg.ListTransactionsResponse)
+		resp.UnknownTags.Set(metadata.ListedSlotsTag, []byte{1, 0})
+		if len(req.(*kmsg.ListTransactionsRequest).ProducerIDFilters) > 0 {
+			resp.ErrorCode = kerr.TransactionalIDAuthorizationFailed.Code
+		}
+		return resp, nil, true
+	})
+
+	if _, _, err := listTxns(t.Context(), adm, nil, 0); err == nil || !strings.Contains(err.Error(), "1 of the coordinator slots") {
+		t.Errorf("expected that a slot is missing, found %v", err)
+	}
+	if hanging, err := findHanging(t.Context(), adm, nil, 0); err == nil {
+		t.Errorf("expected a refusal, found %+v", hanging)
 	}
 }

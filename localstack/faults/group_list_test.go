@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -69,5 +70,43 @@ func TestGroupsWithoutACoordinatorAreNotLeftOutSilently(t *testing.T) {
 	}
 	if out, err := transactions(); err == nil || !strings.Contains(string(out), "not every broker has listed") {
 		t.Fatalf("expected a failure that tells of missing transactions, found %v\n%s", err, out)
+	}
+}
+
+func TestALiveTransactionWithAHiddenIDIsNotCalledHanging(t *testing.T) {
+	t.Parallel()
+	c, ctx := cluster(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+	must(t, faults.CreateTopic(ctx, c, "paid", 1, nil))
+
+	b := c.Bootstrap()[0]
+	run := func(line string) (string, error) {
+		out, err := exec.CommandContext(ctx, binary, append(strings.Fields(line), "-b", b)...).CombinedOutput()
+		return string(out), err
+	}
+
+	cl, err := kgo.NewClient(kgo.SeedBrokers(b), kgo.TransactionalID("payments"), kgo.TransactionTimeout(10*time.Minute))
+	must(t, err)
+	defer cl.Close()
+	must(t, cl.BeginTransaction())
+	must(t, cl.ProduceSync(ctx, &kgo.Record{Topic: "paid"}).FirstErr())
+
+	const find = "txn find-hanging --older 0s --topic paid"
+	if out, err := run(find); err != nil || !strings.Contains(out, "no transaction hangs") {
+		t.Fatalf("with all rights: %v\n%s", err, out)
+	}
+
+	if out, err := run("acl deny ANONYMOUS describe --transactional-id payments"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	must(t, faults.Until(ctx, "a list leaves the id out", func() error {
+		out, err := run("txn list")
+		if err != nil || strings.Contains(out, "payments") {
+			return fmt.Errorf("found %s (%w)", out, err)
+		}
+		return nil
+	}))
+
+	if out, err := run(find); err == nil || !strings.Contains(out, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED") || strings.Contains(out, "payments") {
+		t.Fatalf("expected a refusal that does not name the id, found %v\n%s", err, out)
 	}
 }

@@ -42,7 +42,7 @@ func listTransactions(c *call, in search) (out Transactions, _ error) {
 	if failedEverywhere(err) {
 		return out, err
 	}
-	out.Partial = err != nil || missing > 0
+	out.Partial = err != nil || missing > 0 || lacksCoordinator(c.station.View().Cluster())
 
 	var open, others []Transaction
 	for _, t := range listed.Sorted() {

@@ -16,13 +16,15 @@ import (
 	"thermocline/metadata"
 )
 
-// Missing counts the coordinator slots that no broker has listed. It is 0 if a broker does not say
-// which it has listed, as in Apache Kafka and before 0.4.0.
+// Missing counts the coordinator slots that no broker has listed.
 type Missing int
+
+// Unknown means that a broker does not say which slots it has listed, as in Apache Kafka and before 0.4.0.
+const Unknown Missing = -1
 
 // Err returns a retriable error if slots are missing. what names the things that were listed.
 func (m Missing) Err(what string) error {
-	if m == 0 {
+	if m <= 0 {
 		return nil
 	}
 	return fmt.Errorf("%s may be missing, since no broker has listed those of %d of the coordinator slots. `thermocline status` says why: %w",
@@ -115,7 +117,7 @@ func missingFrom(responses []kmsg.Tags) Missing {
 			}
 		})
 		if !told {
-			return 0
+			return Unknown
 		}
 	}
 	return Missing(slots - len(listed))
