@@ -77,7 +77,7 @@ func TestBrokersMustAgreeOnWhatATopicInherits(t *testing.T) {
 		m.checkReaders(t.Context(), s, nil)
 
 		found := s.first()
-		if (len(found) == 0) != (test.says == "") || len(found) > 0 && !(lasts(found[0]) && strings.Contains(found[0].Error(), test.says)) {
+		if !refusesWith(found, test.says != "", test.says) {
 			t.Errorf("%s in the %s: expected %q, found %v", test.name, test.where, test.says, found)
 		}
 	}
@@ -119,7 +119,7 @@ func TestAnOldTimestampLimitMustHoldOnAllBrokers(t *testing.T) {
 		m.checkDefaults(t.Context(), s)
 
 		found := s.first()
-		if (len(found) > 0) != test.refused || test.refused && !(lasts(found[0]) && strings.Contains(found[0].Error(), "finish the upgrade")) {
+		if !refusesWith(found, test.refused, "finish the upgrade") {
 			t.Errorf("%+v: found %v", test, found)
 		}
 	}
@@ -149,4 +149,12 @@ func TestFewTopicsStandForAllThatIsInherited(t *testing.T) {
 	if found := inheritors(topics, func(t *topic) config { return t.fromConfig }); !slices.Equal(found, []string{"0", "2"}) {
 		t.Errorf("expected the topics 0 and 2, found %v", found)
 	}
+}
+
+// refusesWith tells whether there is a lasting error with these words if one is expected, and otherwise no error.
+func refusesWith(found []error, expected bool, words string) bool {
+	if len(found) == 0 {
+		return !expected
+	}
+	return expected && lasts(found[0]) && strings.Contains(found[0].Error(), words)
 }
