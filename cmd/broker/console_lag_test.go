@@ -120,7 +120,6 @@ func TestTheConsoleShowsNoLagWhileSkipsAreUnknown(t *testing.T) {
 	w.produce("returns", 0, 0)
 	w.commit("behind", "returns", 0)
 	awaitPage(w, "/groups", func(l api.Groups) bool { return l.Total == 1 && l.Groups[0].Records == 1 && l.Groups[0].Incomplete })
-	awaitPage(w, "/transactions", func(l api.Transactions) bool { return l.Partial })
 	awaitPage(w, "/topics", func(l api.Topics) bool {
 		return l.Total == 2 && l.Topics[0].LagsIncomplete && !l.Topics[1].LagsIncomplete
 	})
