@@ -80,6 +80,7 @@ func (g *gatherer) run(ctx context.Context) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	did := false
+	var settled chan bool
 	for errs := 0; ctx.Err() == nil; {
 		more, err := g.step(ctx)
 		if errors.Is(err, errChanged) {
@@ -97,6 +98,10 @@ func (g *gatherer) run(ctx context.Context) {
 			did = true
 			continue
 		}
+		if settled != nil {
+			settled <- did
+			settled, did = nil, false
+		}
 		select {
 		case <-ctx.Done():
 		case <-g.wake:
@@ -107,9 +112,7 @@ func (g *gatherer) run(ctx context.Context) {
 			t.done <- t.do(asked)
 			stop()
 			cancel(nil)
-		case settled := <-g.settles:
-			settled <- did
-			did = false
+		case settled = <-g.settles: // The reply follows another step, since a run may have come after the last one.
 		}
 	}
 }

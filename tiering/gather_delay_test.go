@@ -2,6 +2,7 @@ package tiering_test
 
 import (
 	"math/rand"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +57,29 @@ func TestDeadRecordsWaitForTheDelayBesideLiveOnes(t *testing.T) {
 		<-time.After(time.Hour)
 		if sealer.Stats().GatheredBytes == 0 {
 			t.Error("expected the next look to move what lives, found nothing moved")
+		}
+	})
+}
+
+// Work can become due after the last step, as when a run is committed just before the request.
+func TestSettleWaitsForWhatHasBecomeDueSinceTheLastStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var passed atomic.Int64
+		s := tieringtest.New(1)
+		o := gathering(s, memory.New(memory.Options{}))
+		o.GatherDelay, o.Tick = time.Minute, time.Hour
+		o.Now = func() time.Time { return time.Unix(1e9, passed.Load()) }
+
+		sealer := start(t, o)
+		settle(t, sealer)
+		roll(t, s, sealer, rand.New(rand.NewSource(1)), 64, 20)
+		settle(t, sealer)
+		synctest.Wait()
+
+		passed.Add(int64(o.GatherDelay))
+		settle(t, sealer)
+		if sealer.Stats().GatheredBytes == 0 {
+			t.Error("expected the data to be gathered, found nothing moved")
 		}
 	})
 }
