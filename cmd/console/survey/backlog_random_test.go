@@ -50,7 +50,7 @@ func (l *randomLog) step() {
 	switch l.random.IntN(10) {
 	case 0:
 		l.upload()
-		l.failOver()
+		l.skip()
 	case 1:
 		l.shard.Epoch++
 	case 2, 3:

@@ -14,8 +14,8 @@ import (
 
 const skipLength = 1_000_000_000
 
-// failOver begins an incarnation with a skip. It returns the key of that segment, and the offset of the next record.
-func (p *storedPartition) failOver() (key string, next int64) {
+// skip begins an incarnation with a skip. It returns the offset of the next record.
+func (p *storedPartition) skip() (next int64) {
 	p.shard.Epoch = int32(shard.FirstTerm(incarnationOf(p.shard.Epoch) + 1))
 
 	from := p.shard.Partition(0).Next
@@ -24,9 +24,16 @@ func (p *storedPartition) failOver() (key string, next int64) {
 	}
 	p.upload()
 	p.shard.Epoch++
+	return from + skipLength
+}
+
+// failOver is skip, and also returns the key of that segment. It is for a log with too few segments for a directory run,
+// which could take this one at any moment.
+func (p *storedPartition) failOver() (key string, next int64) {
+	next = p.skip()
 
 	segments := p.shard.Manifest().LevelZero()
-	return format.ObjectKey("test", segments[len(segments)-1].Key), from + skipLength
+	return format.ObjectKey("test", segments[len(segments)-1].Key), next
 }
 
 // makeRun uploads so many segments that the earlier ones go into a directory run.
@@ -62,7 +69,7 @@ func TestALostSkipIsUnknownUntilItIsBack(t *testing.T) {
 				p.upload(hoursAgo(5))
 				key, next := p.failOver()
 				for range c.failovers - 1 {
-					_, next = p.failOver()
+					next = p.skip()
 				}
 				p.upload(hoursAgo(1))
 
@@ -108,7 +115,7 @@ func TestSkippedOffsetsWeighNothing(t *testing.T) {
 	}
 
 	fill()
-	_, next := p.failOver()
+	next := p.skip()
 	fill()
 
 	for offset, waiting := range map[int64]int{records / 4: records * 7 / 4, next: records} {
