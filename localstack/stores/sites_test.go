@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -110,8 +111,10 @@ func (o *operator) awaitCopyOf(libraries []*library) (records string) {
 	}
 
 	ctx := within(o.T)
-	must(o.T, faults.Until(ctx, "the copy has records of all libraries", func() (err error) {
-		records, err = processes.Command(ctx, binary, "replay", topic, "--store", o.stores.readSecond, "--quiet", "--format", placeFormat)
+	must(o.T, faults.Until(ctx, "the copy has records of all libraries", func() error {
+		// Standard error is left out: it has a note if the newest records are still on their way.
+		out, err := exec.CommandContext(ctx, binary, "replay", topic, "--store", o.stores.readSecond, "--quiet", "--format", placeFormat).Output()
+		records = string(out)
 		return errors.Join(err, contains(records, wanted...))
 	}))
 	return records
