@@ -167,10 +167,10 @@ func listGroups(ctx context.Context, adm groupClient, w io.Writer, within time.D
 	err := patiently(ctx, time.Now().Add(within), func() error {
 		listed, missing, err := slotlist.Groups(ctx, adm.kafka)
 		all = listed
-		if err := cmp.Or(err, missing.Err("groups")); err != nil {
-			return err
+		if err == nil && missing == slotlist.Unknown {
+			return checkCoordinators(ctx, adm.Client, "groups", metadata.OffsetsTopic)
 		}
-		return checkCoordinators(ctx, adm.Client, "groups", metadata.OffsetsTopic)
+		return cmp.Or(err, missing.Err("groups"))
 	})
 	var shards *kadm.ShardErrors
 	if err == nil || !errors.As(err, &shards) || shards.AllFailed {
