@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"thermocline/wal/batch"
 )
@@ -12,8 +13,8 @@ import (
 // Once the copy has gone on, only a comparison of all records would show it. So its last record is compared
 // whenever the mirror has lost sight of the source.
 
-// emptyResponsesMax is how often the source is asked for a batch. It sends none while it throttles, and none for
-// good if compaction has removed the end of its log.
+// emptyResponsesMax is how often the source is asked for a batch in one round. It sends none while it throttles
+// or waits for its object store, and none for good if compaction has removed the end of its log.
 const emptyResponsesMax = 3
 
 // checkContinues fails if the source has another record where a copy ends with ours.
@@ -34,7 +35,13 @@ func (c *cluster) checkContinues(ctx context.Context, p *pair, ours batch.Batch)
 			return checkSameRecord(r.batches[0], ours, offset)
 		}
 	}
-	return nil
+
+	compactedAway := p.compacted && offset == p.from.end-1
+	if compactedAway || offset >= p.from.end {
+		return nil
+	}
+	return fmt.Errorf("the source sends nothing from offset %d on, so the copy's last record cannot be compared: "+
+		"if compaction has removed it, write one more record to that partition", offset)
 }
 
 // checkSameRecord passes if compaction has removed the record from either batch.

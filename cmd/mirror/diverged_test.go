@@ -51,6 +51,32 @@ func TestACopyDoesNotGoOnInAnotherHistory(t *testing.T) {
 	}
 }
 
+func TestACopyWaitsUntilASlowSourceHasSentItsLastRecord(t *testing.T) {
+	empty := func(req kmsg.Request) kmsg.Response {
+		asked := req.(*kmsg.FetchRequest).Topics[0]
+		partitions := []kmsg.FetchResponseTopicPartition{kmsg.NewFetchResponseTopicPartition()}
+		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: partitions}}}
+	}
+
+	for name, c := range map[string]struct {
+		sourceEnd         int64
+		compacted, goesOn bool
+	}{
+		"as long":              {2, false, false},
+		"compacted, and grown": {3, true, false},
+		"compacted to its end": {2, true, true},
+	} {
+		m := &mirror{source: faked(t, "source", kmsg.Fetch, empty), target: holding(t, "target", "a", "b")}
+		p := pairOf(t, m, c.sourceEnd, 2)
+		p.compacted = c.compacted
+
+		l := &lane{mirror: m, troubles: &troubles{}}
+		if l.findLast(t.Context(), p) != c.goesOn {
+			t.Errorf("%s: expected it to go on: %t, found %v", name, c.goesOn, l.troubles.first())
+		}
+	}
+}
+
 func TestTheLastBatchIsForgottenWhenTheSourceWasOutOfSight(t *testing.T) {
 	for name, c := range map[string]struct {
 		between   func(*mirror, *pair)
