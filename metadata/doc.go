@@ -59,6 +59,9 @@
 // only when a row below deleted/ names it. So an empty or rolled back etcd
 // deletes nothing.
 //
+// A checkpoint has one row that etcd lacks: "deletions", the ids of the last 1,024
+// topics whose deletion its writer has seen, 16 bytes each, the newest first.
+//
 // # JSON rows
 //
 // An object whose member "v" is the version of that kind of row: 1; 2 for the row of a

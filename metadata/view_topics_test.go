@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"testing"
@@ -27,6 +28,20 @@ func TestDeletionsAreRemembered(t *testing.T) {
 	}
 	if v.WasDeleted(topic.ID) || v.WasDeleted(number(8)) || !v.WasDeleted(number(9)) || !v.WasDeleted(number(goneMax+8)) || len(v.topics.gone.ids) != goneMax {
 		t.Fatalf("expected the newest %d deletions, found %d", goneMax, len(v.topics.gone.ids))
+	}
+
+	rows := v.WithDeletions([]Row{{Key: keyCluster}, {Key: keyStore}})
+	ids, err := CutTopicIDs(rows)
+	if err != nil || rows[1].Key != keyDeletions || len(ids) != deletionsMax {
+		t.Fatalf("expected %d ids in the second row, found %d: %v", deletionsMax, len(ids), err)
+	}
+	if newest := goneMax + 8; ids[0] != number(newest) || ids[deletionsMax-1] != number(newest-deletionsMax+1) {
+		t.Fatalf("expected the latest deletions in a checkpoint, found %v to %v", ids[0], ids[deletionsMax-1])
+	}
+
+	rows[1].Value = rows[1].Value[1:]
+	if _, err := CutTopicIDs(rows); !errors.Is(err, ErrCorrupt) {
+		t.Fatalf("expected a truncated row to be refused, found %v", err)
 	}
 }
 

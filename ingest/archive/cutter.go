@@ -447,7 +447,7 @@ func (c *Cutter) assemble(a *metadata.Archived) (*format.Cut, error) {
 	for _, id := range slices.Sorted(maps.Keys(newest)) {
 		cut.Snapshots = append(cut.Snapshots, newest[id])
 	}
-	for _, r := range a.Rows {
+	for _, r := range c.o.View.WithDeletions(a.Rows) {
 		cut.Rows = append(cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
 	}
 	return cut, nil

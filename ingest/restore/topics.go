@@ -98,17 +98,12 @@ func (p *moment) noteDeletions(ctx context.Context, o *Options, rows map[metadat
 			return err
 		}
 
-		living, err := metadata.CutTopics(cutRows(cut))
+		known, err := metadata.CutTopicIDs(cutRows(cut))
 		if err != nil {
 			return err
 		}
-		deleted, err := metadata.CutDeleted(cutRows(cut))
-		if err != nil {
-			return err
-		}
-
-		for _, t := range slices.Concat(living, deleted) {
-			p.had[t.ID] = true
+		for _, id := range known {
+			p.had[id] = true
 		}
 	}
 	return nil

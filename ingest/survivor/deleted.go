@@ -43,9 +43,9 @@ func (p *Plan) deleteAgain(ctx context.Context) error {
 			return err
 		}
 
-		for _, row := range had {
-			t := unknown[row.ID]
-			delete(unknown, row.ID)
+		for _, id := range had {
+			t := unknown[id]
+			delete(unknown, id)
 			if t == nil {
 				continue
 			}
@@ -68,7 +68,7 @@ func (p *Plan) deleteAgain(ctx context.Context) error {
 }
 
 // topicsOf lists a checkpoint's topics, deleted ones too; none if it is gone or damaged.
-func topicsOf(ctx context.Context, store object.Store, cluster string, number uint64) ([]*metadata.Topic, error) {
+func topicsOf(ctx context.Context, store object.Store, cluster string, number uint64) ([]metadata.TopicID, error) {
 	checkpoint, err := archive.ReadCut(ctx, store, cluster, number)
 	if errors.Is(err, object.ErrNotFound) || errors.Is(err, format.ErrCorrupt) {
 		return nil, nil
@@ -76,11 +76,5 @@ func topicsOf(ctx context.Context, store object.Store, cluster string, number ui
 	if err != nil {
 		return nil, err
 	}
-
-	living, err := metadata.CutTopics(archive.Rows(checkpoint))
-	if err != nil {
-		return nil, err
-	}
-	deleted, err := metadata.CutDeleted(archive.Rows(checkpoint))
-	return append(living, deleted...), err
+	return metadata.CutTopicIDs(archive.Rows(checkpoint))
 }

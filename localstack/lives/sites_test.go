@@ -48,7 +48,7 @@ func TestSites(t *testing.T) {
 
 func TestSitesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{44, 7065, 7066, 9456} {
+	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456} {
 		synctest.Test(t, func(t *testing.T) { withSites(newLife(t, seed, pages), noBug).run() })
 	}
 }
