@@ -48,8 +48,14 @@ func TopicLabel(topic string) string { return "topic " + topic }
 
 // configLabel adds whom and what an ACL is about, since its name is a hash.
 func configLabel(c *DynamicConfig) string {
-	if c.Kind == ACLConfig {
-		return fmt.Sprintf("acl of %q on %q (%.8s)", c.Config["principal"], c.Config["name"], c.Name)
+	if c.Kind != ACLConfig {
+		return fmt.Sprintf("%s %q", c.Kind, c.Name)
 	}
-	return fmt.Sprintf("%s %q", c.Kind, c.Name)
+
+	const deny = "2" // in Kafka's protocol
+	effect := "allows"
+	if c.Config["permission"] == deny {
+		effect = "denies"
+	}
+	return fmt.Sprintf("acl that %s %q on %q (%.8s)", effect, c.Config["principal"], c.Config["name"], c.Name)
 }

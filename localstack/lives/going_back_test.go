@@ -81,7 +81,8 @@ func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))
 
-		acl := metadata.DynamicConfig{Kind: metadata.ACLConfig, Name: "74c963f3aa", Config: map[string]string{"principal": "User:eve", "name": "a"}}
+		rule := map[string]string{"principal": "User:eve", "name": "a", "permission": "2"}
+		acl := metadata.DynamicConfig{Kind: metadata.ACLConfig, Name: "74c963f3aa", Config: rule}
 		_, err := metadata.AlterConfig(s.ctx, s.broker.etcd, acl)
 		s.must(err)
 		s.create("late")
@@ -93,7 +94,7 @@ func TestChangesThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
 		s.must(err)
 
-		if want := []string{`acl of "User:eve" on "a" (74c963f3) was added`, "topic late was added"}; !slices.Equal(remainder.Changes, want) {
+		if want := []string{`acl that denies "User:eve" on "a" (74c963f3) was added`, "topic late was added"}; !slices.Equal(remainder.Changes, want) {
 			s.failf("expected %q, found %q", want, remainder.Changes)
 		}
 	})
