@@ -87,6 +87,10 @@ func (v *inventory) point(ctx context.Context, point *Point) error {
 		return err
 	}
 
+	if err := v.reaches(ctx, point, cuts[0]); err != nil {
+		return err
+	}
+
 	// The segments as they were uploaded are needed from the oldest checkpoint on.
 	var tiered map[uint32]uint64
 	for _, cut := range cuts {

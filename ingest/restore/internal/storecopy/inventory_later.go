@@ -63,6 +63,46 @@ func openReaches(cut *format.Cut) (map[uint32]Reach, error) {
 	return reaches, err
 }
 
+// reaches checks that a copy's point leaves out no segment that its copier has counted. A restore would do without them, and find no gap.
+func (v *inventory) reaches(ctx context.Context, point *Point, cut *format.Cut) error {
+	if !v.ownerKnown {
+		return nil
+	}
+
+	for _, s := range cut.Snapshots {
+		reach := point.Shards[s.Object.Shard]
+
+		short, err := v.hasUncounted(ctx, reach)
+		if err != nil {
+			return err
+		}
+		if short || reach.Index == 0 {
+			v.lacks("%s is damaged: expected all segments of shard %d, found them only up to Raft index %d. %s", StateKey(v.cluster), s.Object.Shard, reach.Index, anotherCopy)
+		}
+	}
+	return nil
+}
+
+// hasUncounted tells whether the store has the last listed segment beyond a reach's index. A copier leaves only a merged or a lost one there.
+func (v *inventory) hasUncounted(ctx context.Context, reach Reach) (bool, error) {
+	last, _ := format.ParseName(reach.Listed) // A shard without segments has none.
+	if last.Number <= reach.Index {
+		return false, nil
+	}
+
+	key := format.ObjectKey(v.cluster, reach.Listed)
+	var footer format.SegmentInfo
+	info, err := v.store.Head(ctx, key)
+	if err == nil {
+		footer, err = readFooter(ctx, v.store, key, info.Size)
+	}
+
+	if lost(err) {
+		return false, nil
+	}
+	return err == nil && !footer.Merged, err
+}
+
 // later checks the segments that follow a snapshot. Leaders may have uploaded the same entries twice, and only a
 // restore can tell which upload counts. So each one is needed that the other store has.
 func (v *inventory) later(ctx context.Context, l *laterSegments) error {

@@ -76,7 +76,7 @@ func (p *Point) check() error {
 	switch {
 	case p.Checkpoint == 0:
 		return errors.New("expected a checkpoint in each point, found none")
-	case p.Shards == nil:
+	case len(p.Shards) == 0:
 		return fmt.Errorf("expected shards in the point of checkpoint %d, found none", p.Checkpoint)
 	case p.Schemas > math.MaxUint32:
 		return fmt.Errorf("expected at most %d schemas, found %d", uint32(math.MaxUint32), p.Schemas)
@@ -150,7 +150,7 @@ func (s *State) isLater(other *State) bool {
 	if order := cmp.Or(cmp.Compare(mine.Checkpoint, theirs.Checkpoint), mine.AsOf.Compare(theirs.AsOf)); order != 0 {
 		return order > 0
 	}
-	return s.Coming == nil && other.Coming != nil
+	return s.Coming == nil && (other.Coming != nil || mine.goesBeyond(theirs))
 }
 
 // ReadState reads how far a copy is, from the later of the state's two objects.

@@ -3,12 +3,15 @@ package storecopy
 import (
 	"bytes"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
+	"thermocline/wal/batch"
 )
 
 // stateV1 must stay readable: copies outlive the binary that has written them.
@@ -63,14 +66,75 @@ func TestAStateThatNoCopierWritesIsDamage(t *testing.T) {
 		``,
 		`{"v":1,"points":[null]}`,
 		`{"v":1,"points":[],"coming":{}}`,
-		`{"v":1,"points":[{"checkpoint":0,"owner":"a","shards":{}}]}`,
+		`{"v":1,"points":[{"checkpoint":0,"owner":"a","shards":{"1":{"index":1}}}]}`,
 		`{"v":1,"points":[{"checkpoint":1,"owner":"a"}]}`,
-		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{},"schemas":999999999999}]}`,
-		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{},"recent_ms":-1}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{}}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{"1":{"index":1}},"schemas":999999999999}]}`,
+		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{"1":{"index":1}},"recent_ms":-1}]}`,
 	} {
 		_, err := ReadState(t.Context(), storeWithState(t, text), cluster)
 		if !errors.Is(err, format.ErrCorrupt) || !strings.Contains(err.Error(), anotherCopy) {
 			t.Errorf("%s: expected damage with a remedy, found %v", text, err)
 		}
+	}
+}
+
+func TestAPointThatLeavesSegmentsOutIsDamage(t *testing.T) {
+	const first, last = 40, 50
+	name := format.Name{Kind: format.KindSegment, Shard: 1, Term: 1, Number: first}
+	cut := &format.Cut{Cluster: cluster, Number: 5, Snapshots: []format.CutSnapshot{{Object: format.Name{Kind: format.KindSnapshot, Shard: 1, Term: 1, Number: 2}}}}
+	whole := map[uint32]Reach{1: {Index: last, Listed: name.Key()}}
+	low := map[uint32]Reach{1: {Index: first - 1, Listed: name.Key()}}
+
+	checkpoint, err := format.AppendCut(nil, cut)
+	must(t, err)
+
+	var store object.Store
+	put := func(key string, body []byte) {
+		must(t, store.Put(t.Context(), key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+	}
+	putSegment := func(merged bool) {
+		var body bytes.Buffer
+		w, err := format.NewWriter(&body, format.SegmentInfo{Cluster: cluster, Shard: 1, Term: 1, FirstIndex: first, LastIndex: last, Merged: merged})
+		must(t, err)
+		must(t, w.BeginPartition(1, format.Key{}, "t"))
+		must(t, w.Add(batch.NewBuilder(batch.BuilderOptions{}).Add(1, nil, nil).Build()))
+		_, err = w.Finish()
+		must(t, err)
+		put(format.ObjectKey(cluster, name.Key()), body.Bytes())
+	}
+	putState := func(key string, shards map[uint32]Reach) {
+		must(t, WriteJSON(t.Context(), store, key, State{V: stateVersion, Points: []Point{{Checkpoint: cut.Number, Shards: shards}}}))
+	}
+	begin := func(shards map[uint32]Reach) {
+		store = memory.New(memory.Options{})
+		put(format.CutKey(cluster, cut.Number), checkpoint)
+		putState(StateKey(cluster), shards)
+	}
+
+	// The checkpoint has neither rows nor its snapshot, so only what is said of the state counts.
+	isRefused := func() bool {
+		problems, err := Inspect(t.Context(), store, cluster)
+		return errors.Is(err, format.ErrCorrupt) && strings.Contains(err.Error(), anotherCopy) ||
+			slices.ContainsFunc(problems, func(p string) bool { return strings.Contains(p, anotherCopy) })
+	}
+
+	for _, short := range []map[uint32]Reach{{}, {2: {Index: 1}}, {1: {}}, low} {
+		begin(short)
+		if putSegment(false); !isRefused() {
+			t.Errorf("%v: expected damage", short)
+		}
+
+		putState(spareKey(cluster), whole)
+		if limit, err := ReadLimit(t.Context(), store, cut); err != nil || !maps.Equal(limit.Shards, whole) || isRefused() {
+			t.Errorf("%v: expected the spare to count, found %v and %v", short, limit, err)
+		}
+	}
+
+	if begin(low); isRefused() {
+		t.Error("expected no damage if the last segment was lost")
+	}
+	if putSegment(true); isRefused() {
+		t.Error("expected no damage if the last segment is a merged one")
 	}
 }
