@@ -76,7 +76,7 @@ func (p *Point) check() error {
 	switch {
 	case p.Checkpoint == 0:
 		return errors.New("expected a checkpoint in each point, found none")
-	case len(p.Shards) == 0:
+	case p.Shards == nil: // A cluster that waits for its brokers has none yet.
 		return fmt.Errorf("expected shards in the point of checkpoint %d, found none", p.Checkpoint)
 	case p.Schemas > math.MaxUint32:
 		return fmt.Errorf("expected at most %d schemas, found %d", uint32(math.MaxUint32), p.Schemas)

@@ -68,7 +68,6 @@ func TestAStateThatNoCopierWritesIsDamage(t *testing.T) {
 		`{"v":1,"points":[],"coming":{}}`,
 		`{"v":1,"points":[{"checkpoint":0,"owner":"a","shards":{"1":{"index":1}}}]}`,
 		`{"v":1,"points":[{"checkpoint":1,"owner":"a"}]}`,
-		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{}}]}`,
 		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{"1":{"index":1}},"schemas":999999999999}]}`,
 		`{"v":1,"points":[{"checkpoint":1,"owner":"a","shards":{"1":{"index":1}},"recent_ms":-1}]}`,
 	} {

@@ -31,7 +31,7 @@ func TestACopyAgesWhenItsCopierStops(t *testing.T) {
 		}
 
 		expect(time.Hour, time.Hour, false)
-		must(t, writeState(t.Context(), store, cluster, &State{Points: []Point{{Checkpoint: 1, Shards: map[uint32]Reach{1: {Index: 1}}, AsOf: time.Now()}}}))
+		must(t, writeState(t.Context(), store, cluster, &State{Points: []Point{{Checkpoint: 1, Shards: map[uint32]Reach{}, AsOf: time.Now()}}}))
 		expect(watchEvery, watchEvery, true)
 		expect(time.Hour, time.Hour+watchEvery, true)
 	})
