@@ -142,6 +142,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	if err := checkApart(o.From, o.To); err != nil {
 		return err
 	}
+	warnIfNested(cmd, c.from, c.to)
 
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say = log.say
@@ -226,7 +227,7 @@ func checkApart(from, to object.Store) error {
 		return strings.TrimSuffix(url, "/") + "/"
 	}
 
-	// The name of an s3:// store does not tell its server.
+	// s3:// stores get only a warning, from warnIfNested.
 	a, b := place(from), place(to)
 	if a != b && !strings.HasPrefix(a, "s3:") && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a)) {
 		return fmt.Errorf("%s and %s lie within each other, so deleting one deletes both: choose a place beside it", from, to)

@@ -125,6 +125,7 @@ func (m *moving) run(cmd *cobra.Command) (err error) {
 	if err := checkApart(o.From, o.To); err != nil {
 		return err
 	}
+	warnIfNested(cmd, m.from, m.to)
 
 	if m.file != "" {
 		done, err := m.brokers.UseConfig(cmd, m.file)
@@ -173,7 +174,9 @@ func (m *moving) move(cmd *cobra.Command) error {
 		cli.Field(out, "store", checked.Store)
 		cli.Field(out, "checkpoint", checked.Checkpoint)
 		cli.Field(out, "found", fmt.Sprintf("%s, %s", counted(checked.Objects, "object"), counted(checked.Tables, "table")))
-		_, err := fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\nIf a copier runs, give it the new URL as --from.\n", o.From)
+
+		advice := retirementAdvice(o.From, cluster, liesWithin(m.to, m.from))
+		_, err := fmt.Fprintf(out, "\n%s\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\nIf a copier runs, give it the new URL as --from.\n", advice)
 		return err
 	})
 }

@@ -1,0 +1,54 @@
+package main
+
+import (
+	"net/url"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/storeurl"
+)
+
+// warnIfNested warns of the stores within each other that checkApart lets pass. Scripts of 0.3.0 may use such a pair.
+func warnIfNested(cmd *cobra.Command, from, to string) {
+	if liesWithin(from, to) || liesWithin(to, from) {
+		cmd.PrintErrln("WARNING: one of the two stores lies within the other, so emptying or deleting the outer one deletes both. A place beside it is safer")
+	}
+}
+
+// retirementAdvice says what may be deleted after a move.
+func retirementAdvice(old object.Store, cluster string, hasNew bool) string {
+	if hasNew {
+		return "DO NOT EMPTY OR DELETE the old store " + old.String() + ": the new one lies within it. Only its own folder " + cluster + "/ may go."
+	}
+	return "The old store " + old.String() + " may be retired."
+}
+
+// liesWithin tells whether one store's URL names a place below another's. It misses a server that has two names.
+func liesWithin(inner, outer string) bool {
+	in, out := placeOfStore(inner), placeOfStore(outer)
+	return out != "" && strings.HasPrefix(in, out+"/")
+}
+
+// placeOfStore is the same for a bucket's s3:// and minio:// URLs, and for a directory and a link to it. It is "" if there is no place.
+func placeOfStore(rawURL string) string {
+	target, err := storeurl.Parse(rawURL)
+	if err != nil {
+		return ""
+	}
+
+	switch {
+	case target.S3 != nil:
+		endpoint, _ := url.Parse(target.S3.Endpoint) // storeurl has checked it.
+		return path.Join(endpoint.Host, target.S3.Bucket, target.S3.Prefix)
+	case target.MinIO != nil:
+		return path.Join(target.MinIO.Host, target.MinIO.Bucket, target.MinIO.Prefix)
+	case target.File != "":
+		dir, _ := filepath.EvalSymlinks(target.File) // One that is not there has nothing within it.
+		return dir
+	}
+	return ""
+}
