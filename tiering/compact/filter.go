@@ -3,6 +3,7 @@ package compact
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 
@@ -38,6 +39,9 @@ type Round struct {
 	// FirstOwnEpoch tells mirrored batches: their leader epochs are lower.
 	FirstOwnEpoch int32
 }
+
+// keepsForEver tells that no horizon can hold DeleteRetention. As in Kafka, tombstones then get none.
+func (r *Round) keepsForEver() bool { return r.DeleteRetention > math.MaxInt64-r.Now() }
 
 // Filter is one round's way through a partition's log, from its start. It belongs to
 // one goroutine.
@@ -98,7 +102,12 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 		b = batch.WithoutHorizon(b)
 	}
 
+	// 0.3.0 has written a horizon below 0 where the sum had overflowed.
 	horizon, waits := b.DeleteHorizon()
+	if waits && horizon < 0 {
+		b, waits = batch.WithoutHorizon(b), false
+	}
+
 	// All that it deletes has gone, or goes in this round.
 	spent := b.LastOffset() < f.r.Newest.End() && (!f.r.Older || b.LastOffset() < f.r.OlderCleanTo)
 	due := waits && spent && horizon <= f.r.Now()
@@ -111,7 +120,7 @@ func (f *Filter) batch(b batch.Batch) (batch.Batch, error) {
 		return nil, err
 	case v.kept == 0 && !f.staysEmpty(b):
 		return nil, nil
-	case v.deletes && !waits && spent:
+	case v.deletes && !waits && spent && !f.r.keepsForEver():
 		return f.retain(b, f.r.Now()+f.r.DeleteRetention)
 	case v.kept == b.Count():
 		return b, nil
