@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -164,7 +165,7 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	began := time.Now()
 	_ = p.askCopyOfOtherSite(cmd.Context(), promotion) // Planned refuses, unless an earlier run has closed the old site already.
 
-	if err := checkBrokersCanUse(cmd.Context(), promotion.Copy, promotion.Say); err != nil {
+	if err := checkBrokersCanUse(cmd.Context(), promotion.Copy, p.hasBrokersKeys(), promotion.Say); err != nil {
 		return err
 	}
 
@@ -203,7 +204,8 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	if err := p.checkNoOtherSite(ctx, promotion); err != nil {
 		return err
 	}
-	if err := checkBrokersCanUse(ctx, promotion.Copy, promotion.Say); err != nil {
+	// No site runs that a missing right would close, and the right can be granted afterwards.
+	if err := checkBrokersCanUse(ctx, promotion.Copy, false, promotion.Say); err != nil {
 		return err
 	}
 
@@ -252,13 +254,18 @@ func (p *promoting) showDryRun(cmd *cobra.Command, promotion *restore.Promotion,
 
 // checkBrokersCanUse comes before a promotion ends the copier or closes the old site. A store can hold a copy and
 // yet be none that a broker starts on. Without a create-only PUT, the promotion could neither end nor be cancelled.
-func checkBrokersCanUse(ctx context.Context, store object.Store, say func(format string, args ...any)) error {
+// A promotion needs fewer rights than brokers do, so a denied request is only a warning unless needsAllRights is set.
+func checkBrokersCanUse(ctx context.Context, store object.Store, needsAllRights bool, say func(format string, args ...any)) error {
 	say("trying the copy's store")
+	found := object.SelfCheck(ctx, store)
 
-	// These keys need fewer rights than the brokers'. The promotion names one that it does need.
 	isDenied := func(err error) bool { return errors.Is(err, object.ErrDenied) }
-	problems := errors.Join(slices.DeleteFunc(object.SelfCheck(ctx, store), isDenied)...)
+	if i := slices.IndexFunc(found, isDenied); i >= 0 && !needsAllRights {
+		say("WARNING: no broker starts with these keys, so see that the brokers' own have more rights: %v", found[i])
+		found = slices.DeleteFunc(found, isDenied)
+	}
 
+	problems := errors.Join(found...)
 	switch {
 	case problems == nil:
 		return nil
@@ -267,6 +274,12 @@ func checkBrokersCanUse(ctx context.Context, store object.Store, say func(format
 	}
 	return fmt.Errorf("no broker would start on the copy's store:\n%w\nNothing was changed. Mend that, or bring the copy into a store "+
 		"that passes `thermocline store check` with `thermocline store copy`, and promote that", problems)
+}
+
+// hasBrokersKeys tells that the store and its keys both come from a broker's file. Keys from the environment may be the operator's own.
+func (p *promoting) hasBrokersKeys() bool {
+	url, _ := p.storeURL() // The store is open already.
+	return p.from == "" && strings.Contains(url, "credentials=")
 }
 
 // checkLost keeps a mistake from losing the newest records of a site that runs.

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -11,6 +13,8 @@ import (
 
 	"thermocline/localstack/s3"
 	"thermocline/localstack/s3/habits"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
 )
 
 func TestPromoteRefusesWhatItCannotDo(t *testing.T) {
@@ -105,6 +109,33 @@ func TestACopyIsNotPromotedInAStoreThatBrokersRefuse(t *testing.T) {
 	fit := "minio://" + noDeletes.Listener.Addr().String() + "/thermocline/fit"
 	mustCLI(t, "", "store", "copy", "--from", unfit, "--to", fit)
 	mustCLI(t, "", "promote", "--store", fit, "--force")
+}
+
+// undeletable is a store whose keys may not delete.
+type undeletable struct{ object.Store }
+
+func (undeletable) Delete(context.Context, []string) (map[string]error, error) {
+	return nil, object.ErrDenied
+}
+
+func TestAPlannedPromotionNeedsAllRightsOfTheBrokersOwnKeys(t *testing.T) {
+	for file, refused := range map[string]bool{
+		"store.url: minio://127.0.0.1:1/b\nstore.credentials.file: b.keys\n": true,
+		"store.url: minio://127.0.0.1:1/b\n":                                 false,
+	} {
+		var p promoting
+		p.file = filepath.Join(t.TempDir(), "broker.yaml")
+		if err := os.WriteFile(p.file, []byte(file), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		var said strings.Builder
+		say := func(format string, args ...any) { fmt.Fprintf(&said, format, args...) }
+		err := checkBrokersCanUse(t.Context(), undeletable{memory.New(memory.Options{})}, p.hasBrokersKeys(), say)
+		if errors.Is(err, object.ErrDenied) != refused || strings.Contains(said.String(), "WARNING") == refused {
+			t.Errorf("%q: expected a refusal (%t) or else a warning, found %v and %q", file, refused, err, &said)
+		}
+	}
 }
 
 func TestASecondSiteSkipsTheOffsetsOfTheOneThatItsFileNames(t *testing.T) {
