@@ -170,13 +170,15 @@ func (m *moving) move(cmd *cobra.Command) error {
 		return fmt.Errorf("the cluster uses %s, but KEEP THE OLD STORE until this command succeeds: %w", o.To, err)
 	}
 
+	if liesWithin(m.to, m.from) {
+		return errHoldsNewStore(o.From, o.To, cluster)
+	}
+
 	return m.output.Print(cmd, checked, func(out io.Writer) error {
 		cli.Field(out, "store", checked.Store)
 		cli.Field(out, "checkpoint", checked.Checkpoint)
 		cli.Field(out, "found", fmt.Sprintf("%s, %s", counted(checked.Objects, "object"), counted(checked.Tables, "table")))
-
-		advice := retirementAdvice(o.From, cluster, liesWithin(m.to, m.from))
-		_, err := fmt.Fprintf(out, "\n%s\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\nIf a copier runs, give it the new URL as --from.\n", advice)
+		_, err := fmt.Fprintf(out, "\nThe old store %s may be retired.\nOn every broker and reader, make store.next.url the store.url; that needs no restart now.\nIf a copier runs, give it the new URL as --from.\n", o.From)
 		return err
 	})
 }

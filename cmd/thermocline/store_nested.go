@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"net/url"
 	"path"
 	"path/filepath"
@@ -19,12 +20,10 @@ func warnIfNested(cmd *cobra.Command, from, to string) {
 	}
 }
 
-// retirementAdvice says what may be deleted after a move.
-func retirementAdvice(old object.Store, cluster string, hasNew bool) string {
-	if hasNew {
-		return "DO NOT EMPTY OR DELETE the old store " + old.String() + ": the new one lies within it. Only its own folder " + cluster + "/ may go."
-	}
-	return "The old store " + old.String() + " may be retired."
+// errHoldsNewStore ends a move into a place below the old store. Exit code 0 would tell a script that it may delete that.
+func errHoldsNewStore(old, next object.Store, cluster string) error {
+	return fmt.Errorf("the cluster has moved to %s, and all checks have passed. But DO NOT EMPTY OR DELETE the old store %s, since the new one lies within it: "+
+		"only its own folder %s/ may go. Make store.next.url the store.url, and give it to the copier as --from", next, old, cluster)
 }
 
 // liesWithin tells whether one store's URL names a place below another's. It misses a server that has two names.

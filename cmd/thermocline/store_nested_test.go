@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"thermocline/tiering/object/memory"
 )
 
 func TestStoresWithinOthersAreTold(t *testing.T) {
@@ -55,12 +53,5 @@ func TestCopyAndMoveWarnOfAStoreWithinTheOther(t *testing.T) {
 				t.Errorf("%s to %s: expected a warning %t, found %q", command, to, warns, said.String())
 			}
 		}
-	}
-}
-
-func TestAStoreThatHoldsTheNewOneIsNotRetired(t *testing.T) {
-	advice := retirementAdvice(memory.New(memory.Options{}), "CLUSTER", true)
-	if strings.Contains(advice, "may be retired") || !strings.Contains(advice, "CLUSTER/") {
-		t.Errorf("expected only the cluster's folder to be given up, found %q", advice)
 	}
 }

@@ -129,3 +129,21 @@ func expectRefusal(ctx context.Context, t *testing.T, c *processes.Cluster, brok
 		t.Errorf("expected %q in the log, found:\n%s", words, log)
 	}
 }
+
+// Exit code 0 tells a script that it may delete the old store.
+func TestAStoreThatHoldsTheNewOneIsNotRetired(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	oldDir, link := filepath.Join(dir, "bucket"), filepath.Join(dir, "link")
+	must(t, os.MkdirAll(oldDir, 0o700))
+	must(t, os.Symlink(oldDir, link))
+
+	next := "file://" + filepath.Join(link, "next")
+	c, ctx := cluster(t, map[string]string{"store.next.url": next, "restore.age.ms": "1s"}, func(o *processes.Options) { o.Dir = dir })
+	must(t, faults.CreateTopic(ctx, c, "moved", 1, nil))
+
+	said, err := processes.Command(ctx, binary, "store", "move", "--from", "file://"+oldDir, "--to", next, "--http", c.HTTP(0))
+	if all := fmt.Sprint(said, err); err == nil || !strings.Contains(all, "DO NOT EMPTY") || strings.Contains(all, "may be retired") {
+		t.Errorf("expected to be told to keep the old store, found %s", all)
+	}
+}
