@@ -475,6 +475,24 @@ func TestAListingOutOfOrderIsRefused(t *testing.T) {
 	}
 }
 
+func TestAListingLeavesFolderMarkersOut(t *testing.T) {
+	f := newFake()
+	for _, key := range []string{"", "a/", "a/b/", "a/b/1", "c/", "d"} {
+		f.objects["pre/fix/"+key] = nil
+	}
+
+	for _, pageKeys := range []int{1, 1000} {
+		var keys []string
+		err := store(f, quick()).ListInPages(t.Context(), "", "", pageKeys, func(i object.Info) bool {
+			keys = append(keys, i.Key)
+			return true
+		})
+		if err != nil || !slices.Equal(keys, []string{"a/b/1", "d"}) {
+			t.Errorf("in pages of %d: expected the two objects, found %q and %v", pageKeys, keys, err)
+		}
+	}
+}
+
 func TestVerifyWithoutTheStore(t *testing.T) {
 	f := newFake()
 	s := New(Config{Client: f, Verify: true, Options: quick()})

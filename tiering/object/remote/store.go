@@ -333,13 +333,14 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 		}
 		last = ""
 	}
+	from := ""
+	if last != "" {
+		from = s.prefix + last
+	}
+
 	for {
 		var page []object.Info
 		err := s.retry(ctx, "list", prefix, func(ctx context.Context, _ func(), _ int) (err error) {
-			from := ""
-			if last != "" {
-				from = s.prefix + last
-			}
 			page, err = s.c.ListPage(ctx, s.prefix+prefix, from, pageKeys)
 			return err
 		})
@@ -348,11 +349,14 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 		}
 		for _, info := range page {
 			key, ok := strings.CutPrefix(info.Key, s.prefix)
-			if !ok || !strings.HasPrefix(key, prefix) || key <= last {
+			if !ok || !strings.HasPrefix(key, prefix) || info.Key <= from {
 				return object.NewError("list", prefix, object.ErrRefused, s.misordered(info.Key, last))
 			}
+
+			// Consoles and gateways write an empty object for each folder. No key of ours ends with a slash.
+			from = info.Key
 			info.Key, last = key, key
-			if !fn(info) {
+			if !strings.HasSuffix(from, "/") && !fn(info) {
 				return nil
 			}
 		}
