@@ -130,7 +130,7 @@ func (m *Mover) moveObject(ctx context.Context, key string) error {
 	}
 
 	body, err := readSmall(ctx, m.o.From, key)
-	if err != nil {
+	if err != nil && !errors.Is(err, object.ErrRange) { // An empty object has no range.
 		return m.copier.transfer.sourceError(key, err)
 	}
 	if len(body) == replacedBytesMax { // such as the ends of very many partitions

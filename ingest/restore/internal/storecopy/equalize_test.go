@@ -3,6 +3,7 @@ package storecopy
 import (
 	"context"
 	"errors"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,6 +80,17 @@ func TestAMoveTakesLargeEndsWhole(t *testing.T) {
 		if info, err := s.next.Head(s.t.Context(), key); err != nil || info.Size <= replacedBytesMax {
 			s.t.Errorf("expected more than %d bytes, found %+v, %v", replacedBytesMax, info, err)
 		}
+	})
+}
+
+func TestAMoveTakesAnEmptyStrayObjectAlong(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		key := path.Dir(HandoverKey(movedCluster, "old")) + "/.keep"
+		s.must(s.old.Put(s.t.Context(), key, strings.NewReader(""), object.PutOptions{}))
+		s.must(s.move(s.options(nil)))
+
+		_, err := s.next.Head(s.t.Context(), key)
+		s.must(err)
 	})
 }
 
