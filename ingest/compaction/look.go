@@ -94,7 +94,7 @@ func (d *dirty) count(x *index.Extent, now int64) {
 	case x.FirstOffset >= d.end:
 	case !d.policy.Ripe(x.MaxTimestamp, now):
 		d.end = max(x.FirstOffset, d.from)
-		d.ripe = x.MaxTimestamp + d.policy.LagMin
+		d.ripe = x.MaxTimestamp + min(d.policy.LagMin, math.MaxInt64-max(x.MaxTimestamp, 0))
 	default:
 		d.log.Dirty += x.Bytes
 		if x.MaxTimestamp > 0 && (d.log.Oldest <= 0 || x.MaxTimestamp < d.log.Oldest) {
