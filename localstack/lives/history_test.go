@@ -158,6 +158,19 @@ func (h *history) continued(got *cluster, settle settler) *history {
 	return next
 }
 
+// abortAlike aborts the records of transactions that an audit has found hidden. It may have held a copy against an
+// earlier history, since whose end a recovery has made new events of the same records.
+func (h *history) abortAlike(hidden map[*event]bool) {
+	for was := range hidden {
+		for _, p := range h.partitions() {
+			for _, e := range p.events {
+				same := e.entry == was.entry && e.offset == was.offset && e.record == was.record
+				e.aborted = e.aborted || same && was.transaction != nil
+			}
+		}
+	}
+}
+
 func (p *partitionLog) inherit(old *partitionLog, r *reading, settle settler) {
 	end := r.endIn(old)
 	for _, e := range old.events {

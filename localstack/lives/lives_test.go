@@ -64,6 +64,8 @@ type life struct {
 	promotes bool
 	// shardWasLost tells that a shard has been left without a leader at some time.
 	shardWasLost bool
+	// namesakeWasKept tells that a recovery has left the records of a topic in its shards, which it does not serve.
+	namesakeWasKept bool
 	// skipOffsets is --skip-offsets of a recovery.
 	skipOffsets int64
 	// recoveredEnds are where the partitions ended in the states from which the last recovery went on.

@@ -159,6 +159,8 @@ func (l *life) goOnAfterLoss(what string, former *history, said *output, covered
 	a.topics(former, got, newest[0].at, func(t *topic) bool {
 		return t.deleted.IsZero() && (t.existsAt(newest[0].at) || t.hasDue(nothing, time.Time{}))
 	})
+	l.namesakeWasKept = l.namesakeWasKept || said.has("stay in their shards")
+
 	setbacks := 0
 	for _, t := range former.topics {
 		for _, p := range t.partitions {

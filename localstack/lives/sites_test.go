@@ -48,7 +48,7 @@ func TestSites(t *testing.T) {
 
 func TestSitesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456} {
+	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456, 11048, 11182} {
 		synctest.Test(t, func(t *testing.T) { withSites(newLife(t, seed, pages), noBug).run() })
 	}
 }
@@ -160,6 +160,7 @@ func (l *life) promoteAfterLoss(owner string) {
 	next := old.history.continued(got, func(e *event) (aborted, partial bool) {
 		return a.hidden[e] || e.transaction != nil && a.unseen[e.transaction] != nil && a.seen[e.transaction] == nil, false
 	})
+	next.abortAlike(a.hidden)
 
 	// The model has an event for each offset, so the skip is only just enough.
 	p := l.promotion(nil)
@@ -470,5 +471,5 @@ func (l *life) promoteAsPlanned(owner string) {
 
 	l.resumeOldCopier()
 	l.goOnAt(l.promotedBucket(), old.history.continued(got, func(e *event) (bool, bool) { return false, e.partial }))
-	l.failBackTo(old, true, true)
+	l.failBackTo(old, true, !l.namesakeWasKept)
 }
