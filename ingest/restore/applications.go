@@ -40,13 +40,23 @@ func warnOfDeletedInput(p *Plan, o *Options) {
 	}
 }
 
-// warnOfLocalState is for Kafka Streams, which cannot tell that its stores are ahead of their changelogs.
-func warnOfLocalState(p *Plan, o *Options) {
-	isChangelog := func(t *metadata.Topic) bool { return strings.HasSuffix(t.Name, "-changelog") }
+// statefulLibraries keep their state on local disks, and in changelog topics with such names.
+var statefulLibraries = []struct{ name, prefix, suffix, stateSetting string }{
+	{name: "Kafka Streams", suffix: "-changelog", stateSetting: "state.dir"},
+	{name: "Quix Streams", prefix: "changelog__", stateSetting: "state_dir"},
+}
 
-	if at := slices.IndexFunc(p.Topics, isChangelog); at >= 0 {
-		o.Say("WARNING: %s looks like a topic of Kafka Streams. Before such applications use a restored or promoted cluster, "+
-			"stop all instances and delete their state.dir, or they count records twice", p.Topics[at].Name)
+// warnOfLocalState is for applications that cannot tell that their stores are ahead of their changelogs.
+func warnOfLocalState(p *Plan, o *Options) {
+	for _, library := range statefulLibraries {
+		isChangelog := func(t *metadata.Topic) bool {
+			return strings.HasPrefix(t.Name, library.prefix) && strings.HasSuffix(t.Name, library.suffix)
+		}
+
+		if at := slices.IndexFunc(p.Topics, isChangelog); at >= 0 {
+			o.Say("WARNING: %s looks like a topic of %s. Before such applications use a restored or promoted cluster, "+
+				"stop all instances and delete their %s, or they count records twice", p.Topics[at].Name, library.name, library.stateSetting)
+		}
 	}
 }
 

@@ -35,9 +35,10 @@ func TestARestoreWarnsOfWhatKafkaStreamsCannotNotice(t *testing.T) {
 
 		s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: p.end})
 		s.create("app-changelog")
+		s.create("changelog__group--in--default")
 
 		said := s.warningsOfARestore()
-		for _, words := range []string{fmt.Sprint("app-repartition/0 offsets 0 to ", p.end-1), "delete their state.dir"} {
+		for _, words := range []string{fmt.Sprint("app-repartition/0 offsets 0 to ", p.end-1), "delete their state.dir", "delete their state_dir"} {
 			if !strings.Contains(said, words) {
 				s.failf("expected %q, found %s", words, said)
 			}
