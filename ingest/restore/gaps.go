@@ -168,8 +168,10 @@ func (p *moment) knownEnds() map[partition.Key]extent {
 func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
 	shards := map[metadata.ShardID]*Shard{}
 	lost := map[partition.Key]partition.Lost{}
+	anyBroken := ""
 	for _, s := range p.Shards {
 		shards[metadata.ShardID(s.ID)] = s
+		anyBroken = cmp.Or(anyBroken, s.broken)
 		for _, l := range s.Lost {
 			if l.To > lost[l.Key].To {
 				lost[l.Key] = l
@@ -186,7 +188,7 @@ func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
 		for n, id := range t.Shards {
 			k := partition.Key{Topic: t.ID, Partition: int32(n)}
 			s := cmp.Or(shards[id], p.Shards[0])
-			v, _ := s.State.View(k)
+			v, served := s.State.View(k)
 			l, ok := lost[k]
 			if !ok {
 				l = partition.Lost{Key: k, Topic: t.Name, SinceUnixMilli: s.lastEntry, WrittenUnixMilli: s.lastEntry}
@@ -198,10 +200,16 @@ func (p *moment) checkEnds(o *Options, known map[partition.Key]extent) {
 				s.Lost = append(s.Lost, l)
 			}
 
+			// A partition that an older snapshot lacks may have moved in since, from a shard that has lost its records.
+			broken := s.broken
+			if !served && s.ago > 0 {
+				broken = cmp.Or(broken, anyBroken)
+			}
+
 			// A past moment ends where its snapshot does; only the latest has an end that nobody knows.
 			open := o.To.IsZero() || s.ago > 0
-			if known[k].end > v.LogEnd || s.broken != "" && (open || l.To > l.From) {
-				reason := cmp.Or(s.broken, "they follow records that the bucket has lost")
+			if known[k].end > v.LogEnd || broken != "" && (open || l.To > l.From) {
+				reason := cmp.Or(broken, "they follow records that the bucket has lost")
 				p.Gaps = append(p.Gaps, Gap{Topic: t.Name, Partition: k.Partition, From: l.From, To: l.To, Reason: reason})
 			}
 
