@@ -15,6 +15,7 @@ import (
 	"thermocline/ingest/restore/internal/storecopy"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal"
 	"thermocline/wal/shard"
@@ -168,6 +169,9 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.open(ctx, &o); err != nil {
 		return nil, err
 	}
+	if err := checkNotFilling(ctx, o.Store); err != nil {
+		return nil, err
+	}
 	successor, err := knownSuccessor(ctx, p, &o)
 	if err != nil {
 		return nil, err
@@ -203,6 +207,17 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 		warnOfLocalState(p, &o)
 	}
 	return p, p.signs(ctx, &o)
+}
+
+// checkNotFilling refuses the destination of a move that has not ended. Brokers would found the cluster there, and then
+// be sent to the old store. Its later checkpoints would look like those of a replaced life to them, and be deleted.
+func checkNotFilling(ctx context.Context, store object.Store) error {
+	err := storecopy.CheckNotFilling(ctx, store)
+	if errors.Is(err, storecopy.ErrRefused) {
+		return fmt.Errorf("%s: %w. If that one is lost, or says that the cluster has moved here, delete the folder %s in this one, and give it to the brokers as store.url",
+			store, storecopy.ErrUnused, marker.StepPrefix)
+	}
+	return err
 }
 
 // checkSnapshots adds a gap for each shard that returns from an older snapshot than the checkpoint's.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 )
 
@@ -48,6 +49,15 @@ func TestTheDestinationOfAnUnfinishedMoveIsNotTakenForTheClustersStore(t *testin
 		_, err := s.copier(restore.CopyOptions{From: next.Store}).Verify(s.ctx)
 		s.expect(err, nil, unfinished)
 		s.expect(restore.GiveUpMove(s.ctx, next.Store), nil, unfinished)
+
+		_, err = restore.Look(s.ctx, restore.Options{Store: next.Store})
+		s.expect(err, nil, unfinished)
+
+		// Before its pause a move has not written the marker.
+		next.take(format.MarkerKey)
+		_, err = restore.Look(s.ctx, restore.Options{Store: next.Store})
+		s.expect(err, nil, unfinished)
+		next = fill(s.bucket)
 
 		p := s.open(s.duplicate(s.to).Store, next.Store)
 		if s.must(p.Fence(s.ctx)); p.OldFenced {
