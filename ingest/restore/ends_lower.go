@@ -35,6 +35,7 @@ func lowerEnds(ctx context.Context, o *Options, plan *Plan) (lowered []*Ends, _ 
 		if ends.owner = owner; !own { // That life may have given the same offsets to other records.
 			ends.lowerTo(nil)
 		}
+		ends.Schemas = 0 // The store has the promoted site's own entries by now.
 		if err := ends.stayBelowRecorded(ctx, o.Store, plan.Cluster); err != nil {
 			return nil, err
 		}
@@ -60,6 +61,9 @@ func (e *Ends) stayBelowRecorded(ctx context.Context, store object.Store, cluste
 		}
 	}
 	e.lowerTo(offsets)
+
+	// No restore changes which schemas both lives have, nor where the replaced one came from.
+	e.Schemas, e.Former, e.Restored = recorded.Schemas, recorded.Former, recorded.Restored
 
 	e.Hidden = e.Hidden || recorded.Hidden
 	if recorded.Checkpoint != 0 && recorded.Checkpoint < e.Checkpoint {

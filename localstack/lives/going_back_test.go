@@ -44,6 +44,15 @@ func (s scene) registerAtThePromotedSite() {
 	s.must(err)
 }
 
+func (s scene) restoreThePromotedSiteTo(moment time.Time) {
+	o := restore.Options{Store: s.to.Store, To: moment}
+	plan, err := restore.Look(s.ctx, o)
+	s.must(err)
+	_, err = plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
+	s.must(err)
+	s.must(plan.Carry(s.ctx, o, 0))
+}
+
 // A merge leaves the promoted site with segments that the old one has only under other names.
 func TestGoingBackReadsTheSegmentsThatOnlyThePromotedSiteHas(t *testing.T) {
 	inScene(t, func(s scene) {
@@ -128,12 +137,7 @@ func TestARestoreToBeforeThePromotionLeavesRecordsBehind(t *testing.T) {
 		s.grow(3)
 		s.promoteWithoutALoss()
 
-		o := restore.Options{Store: s.to.Store, To: moment}
-		plan, err := restore.Look(s.ctx, o)
-		s.must(err)
-		_, err = plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
-		s.must(err)
-		s.must(plan.Carry(s.ctx, o, 0))
+		s.restoreThePromotedSiteTo(moment)
 
 		left, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: s.bucket.Store, Say: (&output{}).say}, false)
 		if s.expect(err, restore.ErrLeftBehind, ""); len(left) == 0 {
@@ -251,14 +255,6 @@ func TestALaterRestoreToBeforeThePromotionRaisesNoEnds(t *testing.T) {
 			defer s.sleep(time.Minute)
 			return time.Now()
 		}
-		restoreTo := func(moment time.Time) {
-			o := restore.Options{Store: s.to.Store, To: moment}
-			plan, err := restore.Look(s.ctx, o)
-			s.must(err)
-			_, err = plan.SkipOffsets(s.ctx, o, restore.SkipAuto)
-			s.must(err)
-			s.must(plan.Carry(s.ctx, o, 0))
-		}
 
 		s.must(s.round(restore.CopyOptions{}))
 		early := now()
@@ -267,11 +263,11 @@ func TestALaterRestoreToBeforeThePromotionRaisesNoEnds(t *testing.T) {
 		s.promoteWithoutALoss()
 
 		now()
-		restoreTo(early)
+		s.restoreThePromotedSiteTo(early)
 		afterTheFirst := now()
-		restoreTo(late)
+		s.restoreThePromotedSiteTo(late)
 		now()
-		restoreTo(afterTheFirst)
+		s.restoreThePromotedSiteTo(afterTheFirst)
 
 		left, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: s.bucket.Store, Say: (&output{}).say}, false)
 		if s.expect(err, restore.ErrLeftBehind, ""); len(left) == 0 {
@@ -301,6 +297,48 @@ func TestAnExportHasTheRestOfABatchThatATrimHasCut(t *testing.T) {
 		s.must(err)
 		if exported := s.export(p, ends); int64(len(exported)) != p.end-base-1 {
 			s.failf("expected the offsets %d to %d, found %v", base+1, p.end-1, exported)
+		}
+	})
+}
+
+func TestARestoreToBeforeThePromotionMakesNoSchemaACommonOne(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.useRegistry(true)
+		s.must(s.round(restore.CopyOptions{}))
+		moment := time.Now()
+		s.sleep(time.Minute)
+		s.promoteWithoutALoss()
+
+		// Each site gives the second entry, and with it one id, to a schema of its own.
+		s.registerAtTheOldSite()
+		s.registerAtThePromotedSite()
+		s.restoreThePromotedSiteTo(moment)
+		s.to.flipByte(schemalog.EntryKey(clusterID, 2))
+
+		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+		if len(remainder.Objects) > 0 || len(remainder.Damage) != 1 {
+			s.failf("expected damage that the old site cannot mend, found %+v", remainder)
+		}
+	})
+}
+
+// One copy is of the first life. The other has followed a restore, and is taken back to before it.
+func TestARestoreToBeforeThePromotionForgetsNoFormerLife(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		moment, other := time.Now(), s.duplicate(s.to)
+		s.sleep(time.Minute)
+		s.stop()
+
+		s.restoreIn(s.bucket.Store, restore.Options{})
+		s.must(s.round(restore.CopyOptions{}))
+		s.promote(s.to)
+		s.promote(other)
+
+		s.restoreThePromotedSiteTo(moment)
+		if !s.fences(s.to, other) {
+			s.failf("expected that the other promoted copy is fenced")
 		}
 	})
 }
