@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 
 	"thermocline/ingest/partition"
@@ -53,6 +54,8 @@ type Ends struct {
 	owner string
 	// sibling tells that the other site is a promoted copy too.
 	sibling bool
+	// checksum is that of Topics as they were recorded, or 0. It changes if a restore lowers them.
+	checksum uint32
 }
 
 // soleOwner is the life that was replaced, or empty if the other site has only a part of that one's history.
@@ -200,7 +203,7 @@ func readEnds(ctx context.Context, promoted, replaced object.Store) (*format.Cut
 	for _, life := range all {
 		ends, err := loadEnds(ctx, promoted, storecopy.EndsKey(cluster, life.owner))
 		if err == nil {
-			ends.owner = life.owner
+			ends.owner, ends.checksum = life.owner, crc32.ChecksumIEEE(fmt.Append(nil, ends.Topics))
 			if err := ends.allowForSibling(ctx, replaced, cluster, life); err != nil {
 				return nil, nil, err
 			}

@@ -64,14 +64,21 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		return nil, false, fmt.Errorf("the source %s: %w", o.From, err)
 	}
 
-	// An earlier run may have deleted too much for a plan of the destination. The source can have lost objects since.
+	// What an earlier run has found no longer holds if the source was taken back to before its promotion since.
+	compared := begun && (discard || h.Compared == 0 || h.Compared == ends.checksum)
+
+	// That run may have deleted too much for a plan of the destination. The source can have lost objects since.
 	find := findRemainder
-	if begun {
+	if compared {
 		find = findLostObjects
 	}
 
 	o.Say("checking that the source has all that the destination is to give up")
 	remainder, err := find(ctx, promoted, ends, o.From, o.To)
+	if begun && !compared && damaged(err) {
+		return nil, false, fmt.Errorf("the source was restored to a time before its promotion, so the destination may have records that it lacks. "+
+			"An earlier run has deleted too much there to name them. Add --discard-old-records, or copy to an empty place: %w", err)
+	}
 	if err != nil {
 		return nil, false, err
 	}
@@ -84,7 +91,7 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 			"Export it from there, and then add --accept-loss; or copy to an empty place", ErrCopyLoss, remainder.Damage[0])
 	}
 
-	if !discard && !begun {
+	if !discard && !compared {
 		if left, complete, err = ends.LeftBehind(ctx, o.To); err != nil {
 			return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
 		}
@@ -95,7 +102,7 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 
 	o.Say("the destination is the store of the site that was replaced: it keeps the segments that both have, and becomes a copy")
 	h = h.Next(storecopy.Discarded, o.From.String())
-	h.Beyond = max(h.Beyond, beyondAll(promoted))
+	h.Beyond, h.Compared = max(h.Beyond, beyondAll(promoted)), ends.checksum
 	if err := tellReplaced(ctx, o, last, h); err != nil {
 		return nil, false, err
 	}

@@ -48,6 +48,9 @@ type Handover struct {
 	// Since is when the store got the token, by its own clock, in Unix ms. Only a final handover has it, since
 	// that replaces the request. It is sinceWritten if there was none. Release 0.3.0 leaves it out.
 	Since int64 `json:"since,omitempty"`
+	// Compared is the checksum of the promoted site's ends against which the store was held before it was Discarded.
+	// Release 0.3.0 leaves it out.
+	Compared uint32 `json:"compared,omitempty"`
 }
 
 // sinceWritten stands for the time of the handover's own object.
