@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/restore"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 )
@@ -70,5 +72,26 @@ func TestABackupTellsTwoPromotionsOfTheSameTimeApart(t *testing.T) {
 
 		s.must(s.round(restore.CopyOptions{From: stale.Store, To: backup.Store}))
 		s.expect(s.round(restore.CopyOptions{From: s.to.Store, To: backup.Store}), restore.ErrCopyRefused, "another site")
+	})
+}
+
+// The controller writes checkpoints while it waits for enough brokers to place the shards on.
+func TestACopierMayStartBeforeTheClusterHasShards(t *testing.T) {
+	inScene(t, func(s scene) {
+		early := s.emptyBucket()
+		early.write(format.MarkerKey, s.bucket.read(format.MarkerKey))
+
+		first, err := archive.ReadCut(s.ctx, s.bucket.Store, clusterID, 1)
+		s.must(err)
+		first.Snapshots = nil
+		first.Rows = slices.DeleteFunc(first.Rows, func(r format.CutRow) bool { return r.Key != "cluster" })
+		_, err = archive.WriteCut(s.ctx, early.Store, first)
+		s.must(err)
+
+		s.must(s.round(restore.CopyOptions{From: early.Store}))
+		s.must(s.round(restore.CopyOptions{}))
+		if problems := s.drillProblems(s.to.Store); len(problems) > 0 {
+			s.failf("expected a whole copy, found %q", problems)
+		}
 	})
 }
