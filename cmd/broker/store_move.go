@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"thermocline/cmd/config"
+	"thermocline/ingest/archive"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -30,14 +31,24 @@ func withNextStore(ctx context.Context, c *config.Config, uploads, cold object.S
 }
 
 // checkCurrent fails if a store lacks the cluster's newest checkpoint and all later ones, as a copy of some time ago does.
+// It also fails for the store of a site that this one has replaced.
 func checkCurrent(ctx context.Context, store object.Store, view *metadata.View) error {
+	replaced, err := archive.IsPredecessorsStore(ctx, store, view.Cluster().Info)
+	if err != nil {
+		return err
+	}
+	if replaced {
+		return fmt.Errorf("%s has no checkpoint of this cluster, only those of a site that it has replaced: "+
+			"set store.url to the store that was promoted or restored: %w", store, marker.ErrOtherStore)
+	}
+
 	cluster, cuts := view.Cluster().Info.ID, view.Cuts()
 	if cuts.Newest == 0 || cuts.TakenBy != "" { // the checkpoint of a takeover may be deleted to undo it
 		return nil
 	}
 
 	found := false
-	err := store.List(ctx, format.CutPrefix(cluster), format.CutKey(cluster, cuts.Newest-1), func(i object.Info) bool {
+	err = store.List(ctx, format.CutPrefix(cluster), format.CutKey(cluster, cuts.Newest-1), func(i object.Info) bool {
 		number, err := format.ParseCutKey(cluster, i.Key)
 		found = err == nil && number >= cuts.Newest
 		return !found

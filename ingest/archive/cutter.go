@@ -295,17 +295,18 @@ func (c *Cutter) expel(ctx context.Context, head *format.Cut) (bool, error) {
 		return false, nil
 	}
 
-	cut, err := ReadCut(ctx, c.o.Store, own.ID, head.Number)
-	if err != nil {
-		return false, err
+	// Without a checkpoint of this life, the store may be that of the former one.
+	if !slices.ContainsFunc(c.known, func(k known) bool { return k.snapshots != nil && k.owner == own.Owner }) {
+		return false, nil
 	}
-	if theirs, err := metadata.CutCluster(Rows(cut)); err != nil || theirs.Restored.Cut >= own.Restored.Cut {
+
+	if earlier, err := isOfEarlierCluster(ctx, c.o.Store, own, head.Number); !earlier {
 		return false, err
 	}
 
 	key := format.CutKey(own.ID, head.Number)
 	c.say("something copies the former site's bucket into this cluster's, and may delete its records too: stop that now", "object", key)
-	_, err = c.remove(ctx, []string{key})
+	_, err := c.remove(ctx, []string{key})
 	return true, err
 }
 

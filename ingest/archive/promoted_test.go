@@ -66,3 +66,32 @@ func TestASnapshotBeyondACopysPointStaysForAWeek(t *testing.T) {
 		}
 	})
 }
+
+func TestAPromotedClusterDeletesNoCheckpointInTheOldSitesStore(t *testing.T) {
+	inBubble(t, 1, CutterOptions{Age: 2 * time.Minute, Delay: time.Hour}, func(w *cutting) {
+		w.after(5 * time.Minute)
+		w.office.Store(-1)
+		w.after(2 * time.Second)
+		newest := w.newest().Number
+
+		// The cluster was promoted from a copy that had only the first checkpoint.
+		info := w.views[0].Cluster().Info
+		info.Owner, info.Restored = "promoted", metadata.Restoration{Cut: 2, At: time.Now(), Shards: 1}
+		row := metadata.RestoredRows(nil, info, nil, nil)[0]
+		_, err := w.meta.Commit(w.ctx, metadata.Txn{Writes: []metadata.Write{{Key: row.Key, Value: row.Value}}})
+		w.check(err)
+
+		if replaced, err := IsPredecessorsStore(w.ctx, w.objects, info); !replaced {
+			t.Errorf("expected the store to count as the old site's, found %v", err)
+		}
+
+		w.elect(1)
+		w.after(5 * time.Minute)
+		for number := uint64(1); number <= newest; number++ {
+			cut, err := ReadHead(w.ctx, w.objects, "c", number)
+			if err != nil || cut.Owner != "we" {
+				t.Fatalf("expected the old site's checkpoint %d, found %+v and %v", number, cut, err)
+			}
+		}
+	})
+}

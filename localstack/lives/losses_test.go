@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -156,6 +157,10 @@ func TestTheOldSitesCheckpointsTakeNothingOver(t *testing.T) {
 		l.checkpoint()
 		l.bucket.write(key, body)
 		l.dryRun()
+
+		if replaced, err := archive.IsPredecessorsStore(l.ctx, l.bucket.Store, l.broker.view.Cluster().Info); replaced || err != nil {
+			l.failf("the promoted site's own store is refused: %v", err)
+		}
 
 		l.pass(3 * time.Minute)
 		if by := l.broker.view.Cuts().TakenBy; by != "" {
