@@ -43,6 +43,15 @@ func (p *partitionLog) wanted(covered func(entry) bool, at time.Time) wanted {
 		}
 	}
 	w.to = w.from
+
+	// A later trim has taken records before their upload. The partition keeps its earlier ones, and names the rest as missing.
+	neverUploaded := func(e *event) bool {
+		return e.kind != startEvent && !e.uploaded && e.offset >= w.deleted && e.offset < w.from
+	}
+	if !at.IsZero() && slices.ContainsFunc(p.events, neverUploaded) {
+		return w
+	}
+
 	for _, e := range p.events {
 		if e.kind != startEvent && e.offset == w.to && e.uploaded && (at.IsZero() || e.offset < w.known) {
 			w.to++

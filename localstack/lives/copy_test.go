@@ -220,6 +220,8 @@ func (b *backup) complete() bool {
 		b.empty()
 	case errors.Is(err, restore.ErrCopyLoss) && len(b.bucket.lost) > 0, strings.Contains(err.Error(), "was recovered, and no checkpoint"):
 		b.note("  its round has failed: %v", err)
+	case r.held && errors.Is(err, restore.ErrCopyLoss) && b.registry.lost && strings.Contains(err.Error(), string(format.FolderSchemaEntries)):
+		b.note("  a schema was taken away after its listing: %v", err)
 	case r.held && errors.Is(err, context.DeadlineExceeded) && errors.Is(err, object.ErrUnavailable):
 		b.note("  it was held in the read of a record, which has a time limit: %v", err)
 	default:
