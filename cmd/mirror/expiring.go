@@ -39,7 +39,7 @@ func (c config) limit(name string) int64 {
 // checkRetention notes the groups that have yet to read records which go right after the cut-over.
 func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) {
 	readers := map[*pair]map[string]int64{}
-	for _, g := range groups {
+	for _, g := range slices.Concat(groups, m.shareGroups(ctx, s)) {
 		for _, p := range slices.Concat(g.positions, g.onlyHere) {
 			if readers[p.pair] == nil {
 				readers[p.pair] = map[string]int64{}

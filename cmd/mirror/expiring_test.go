@@ -43,6 +43,29 @@ func TestTheSlowestGroupIsCheckedBesideOneThatHasCaughtUp(t *testing.T) {
 	}
 }
 
+// A share group is not copied. But once its records are gone, nobody can place it where it was.
+func TestTheBacklogOfAShareGroupIsChecked(t *testing.T) {
+	t.Parallel()
+	source, target := startBroker(t), startBroker(t)
+
+	_, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.bytes": new("100")}, "t")
+	must(t, err)
+	for range 3 {
+		must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("value")}).FirstErr())
+	}
+	for group, offset := range map[string]int64{"slow": 0, "fast": 3, "left-out": 0} {
+		_, err := source.AlterShareGroupOffsets(t.Context(), group, kadm.Offsets{"t": {0: {Topic: "t", At: offset}}})
+		must(t, err)
+	}
+
+	m := newTestMirror(t, source, target, "t", "slow|fast")
+	for _, err := range []error{cuttingOver{m}.checkFirst(t.Context()), m.verify(t.Context())} {
+		if text := fmt.Sprint(err); !strings.Contains(text, `group "slow" in t/0: it has yet to read offset 0`) || strings.Count(text, `group "`) > 1 {
+			t.Errorf("expected a refusal for the slow group alone, found %v", err)
+		}
+	}
+}
+
 // The target's store is slow: it finds no more than a hundred offsets within a request's deadline.
 func TestExpiredRecordsAreLookedUpInRequestsThatASlowStoreCanServe(t *testing.T) {
 	const partitions, allExpired, end = 250, 7, 1000

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
+
+	cligroups "thermocline/cmd/cli/groups"
 )
 
 // commitsAtOnce bounds the groups whose commits are under way. Each commit waits for the target's disks.
@@ -73,10 +75,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	if s.add(err, "the target's groups") {
 		return nil
 	}
-	pairs := map[string][]*pair{}
-	for _, p := range s.pairs {
-		pairs[p.from.topic] = append(pairs[p.from.topic], p)
-	}
+	pairs := s.pairsByTopic()
 	chosen := m.chooseGroups(from, to)
 	if fromErr == nil {
 		chosen = append(chosen, m.goneGroups(from, to)...)
@@ -128,6 +127,37 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 	if s.add(m.source.findOutOfRange(ctx, list), "the ends of the source's partitions") {
 		return nil
+	}
+	return list
+}
+
+func (s *survey) pairsByTopic() map[string][]*pair {
+	pairs := map[string][]*pair{}
+	for _, p := range s.pairs {
+		pairs[p.from.topic] = append(pairs[p.from.topic], p)
+	}
+	return pairs
+}
+
+// shareGroups returns the chosen share groups of the source, at their start offsets. None is copied,
+// but whoever places one here needs the records from there on.
+func (m *mirror) shareGroups(ctx context.Context, s *survey) (list []group) {
+	from, err := m.listGroups(ctx, m.source, s.fromCoordinators)
+	if s.add(err, "the source's share groups") {
+		return nil
+	}
+
+	pairs := s.pairsByTopic()
+	for _, name := range from.Groups() {
+		if from[name].ProtocolType != "share" || !m.Groups.matches(name) {
+			continue
+		}
+
+		starts, err := cligroups.FetchOffsets(ctx, m.source.Client, name, cligroups.Share)
+		err = fetchError(kadm.FetchOffsetsResponse{Fetched: starts.OffsetResponses, Err: err})
+		if !s.add(err, "start offsets of share group %q (--groups leaves it out)", name) {
+			list = append(list, group{name: name, positions: positions(pairs, starts.OffsetResponses, nil, nil)})
+		}
 	}
 	return list
 }
