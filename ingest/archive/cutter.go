@@ -106,7 +106,8 @@ type term struct {
 	// completed: the numbers that the listing lacks were probed.
 	completed bool
 	// full: the bucket had no room for the last one.
-	full bool
+	full     bool
+	thinning Thinning
 }
 
 // known is a cut in the store.
@@ -468,12 +469,29 @@ func (c *Cutter) trim(ctx context.Context) error {
 		return nil
 	}
 	cluster := c.o.View.Cluster().Info.ID
-	keys := make([]string, len(over))
-	for i, at := range over {
-		keys[i] = format.CutKey(cluster, c.known[at].Number)
+
+	// The next checkpoint waits for this. What is not read in time stays until the next turn.
+	reading, cancel := context.WithTimeout(ctx, probeWithin)
+	defer cancel()
+
+	var keys []string
+	var before uint64 // the last one that stays
+	for i, k := range c.known {
+		_, goes := slices.BinarySearch(over, i)
+		if goes && before != 0 {
+			goes = !c.thinning.Spares(reading, c.o.Store, cluster, before, k.Number, c.known[i+1].Number)
+		}
+
+		if goes {
+			keys = append(keys, format.CutKey(cluster, k.Number))
+		} else {
+			before = k.Number
+		}
 	}
+
 	gone, err := c.remove(ctx, keys)
 	c.known = slices.DeleteFunc(c.known, func(k known) bool { return gone[format.CutKey(cluster, k.Number)] })
+	c.thinning.Forget(c.known[0].Number)
 	return err
 }
 

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/replay"
 	"thermocline/ingest/restore"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
@@ -113,6 +115,45 @@ func TestAnEmptiedSourceDeletesNothing(t *testing.T) {
 		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, "belongs to cluster lives, and the source to cluster new")
 		if !slices.Equal(s.to.Keys(), before) {
 			s.failf("the copy has changed: %v", s.to.Keys())
+		}
+	})
+}
+
+func TestThinningLeavesEachDeletedTopicInACheckpoint(t *testing.T) {
+	inScene(t, func(s scene) {
+		running := s.copier(restore.CopyOptions{Keep: 24 * time.Hour})
+		pass := func(steps int, each time.Duration) {
+			for range steps {
+				s.sleep(each)
+				s.checkpoint()
+				_, err := running.Round(s.ctx)
+				s.must(err)
+			}
+		}
+
+		var brief []*topic
+		for _, name := range []string{"first", "second", "third", "fourth"} {
+			s.createWith(name, nil)
+			all := s.history.partitions()
+			p := all[len(all)-1]
+			s.write(p, nil)
+			s.writable(p.key()).upload()
+			pass(5, 2*time.Minute)
+
+			_, _, err := metadata.DeleteTopic(s.ctx, s.broker.etcd, name, p.topic.id)
+			s.must(err)
+			brief = append(brief, p.topic)
+			pass(2, 2*time.Minute)
+		}
+
+		pass(20, time.Hour)
+		for _, deleted := range brief {
+			if found, _, err := replay.FindDeleted(s.ctx, s.to.Store, deleted.name); err != nil || found.ID != deleted.id {
+				t.Errorf("expected %v in the copy, found %v", deleted, err)
+			}
+		}
+		if kept := len(keysIn(s.to, "cuts/")); kept > 100 {
+			t.Errorf("expected at most 100 checkpoints after the thinning, found %d", kept)
 		}
 	})
 }

@@ -27,7 +27,8 @@ const (
 
 // sweeper is what one sweep leaves to the next.
 type sweeper struct {
-	last time.Time
+	thinning archive.Thinning
+	last     time.Time
 	// heads are the copy's checkpoints without their rows, by number.
 	heads map[uint64]*format.Cut
 	// snapshots are those that the checkpoints named when the last sweep began.
@@ -148,7 +149,12 @@ func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format
 		endsPoint := slices.ContainsFunc(c.state.Points, func(p Point) bool { return p.Checkpoint == cut.Number })
 		thinned := len(kept) > 0
 
-		if slices.Contains(over, i) && (!endsPoint || !thinned) {
+		goes := slices.Contains(over, i)
+		if goes && thinned {
+			goes = !endsPoint && !c.sweeper.thinning.Spares(ctx, c.o.To, c.cluster, kept[len(kept)-1].Number, cut.Number, cuts[i+1].Number)
+		}
+
+		if goes {
 			keys = append(keys, format.CutKey(c.cluster, cut.Number))
 		} else {
 			kept = append(kept, cut)
@@ -160,6 +166,8 @@ func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format
 			return nil, err
 		}
 	}
+
+	c.sweeper.thinning.Forget(kept[0].Number)
 
 	// The next round writes the shorter list.
 	c.state.Points = slices.DeleteFunc(c.state.Points, func(p Point) bool { return p.Checkpoint < kept[0].Number })
