@@ -74,7 +74,42 @@ func (m *mirror) rules(ctx context.Context, s *survey) (from, to map[rule]bool, 
 	if err == nil {
 		err = m.withhold(ctx, s, from, to)
 	}
+	if err == nil {
+		err = m.source.disputeRanges(ctx, s, from)
+	}
 	return from, to, err
+}
+
+// rangesLevel is the first metadata.version in which a host may be a range of addresses: that of Kafka 4.4 (KIP-1276).
+const rangesLevel = 32
+
+// disputeRanges notes the rules for ranges if the source applies them. The target stores such a rule, and it matches nobody.
+func (c *cluster) disputeRanges(ctx context.Context, s *survey, rules map[rule]bool) error {
+	ranges := slices.DeleteFunc(without(rules, nil), func(r rule) bool { return !strings.Contains(r.host, "/") })
+	if len(ranges) == 0 {
+		return nil
+	}
+
+	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.raw)
+	if err != nil {
+		return err
+	}
+
+	hasRanges := func(f kmsg.ApiVersionsResponseSupportedFeature) bool {
+		return f.Name == "metadata.version" && f.MaxVersion >= rangesLevel
+	}
+	if !slices.ContainsFunc(resp.SupportedFeatures, hasRanges) {
+		return kerr.ErrorForCode(resp.ErrorCode)
+	}
+
+	for _, r := range ranges {
+		var dispute error = stuck(fmt.Sprintf("the ACL %v has no effect here, where a host is one address: "+
+			"replace it in the source with ACLs for single addresses or users, or set the ACLs here yourself and give --acls=false", r))
+		if !slices.Contains(s.disputes, dispute) { // A survey's ACLs may be listed twice.
+			s.disputes = append(s.disputes, dispute)
+		}
+	}
+	return nil
 }
 
 // withhold takes out of from what the target lacks for topics that have been cut over, since it may have been revoked there.

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -167,6 +169,54 @@ func TestATopicWhoseSettingsFailDoesNotPassForOneThatHasNotMoved(t *testing.T) {
 		from := map[rule]bool{{resource: kmsg.ACLResourceTypeTopic, name: "t", permission: kmsg.ACLPermissionTypeAllow}: true}
 		if err := (&mirror{target: target}).withhold(t.Context(), &survey{inTarget: []string{"t"}}, from, nil); (err != nil) != fails {
 			t.Errorf("%v: expected its ACL to fail: %t, found %v", refusal, fails, err)
+		}
+	}
+}
+
+func TestAnACLForARangeOfAddressesHoldsUpTheCutOver(t *testing.T) {
+	t.Parallel()
+	target := startBroker(t)
+
+	for name, c := range map[string]struct {
+		level   int16
+		host    string
+		refused bool
+	}{
+		"a range in Kafka 4.4":           {33, "10.0.0.0/8", true},
+		"an address in Kafka 4.4":        {33, "10.0.0.1", false},
+		"a range that Kafka 4.3 ignores": {30, "10.0.0.0/8", false},
+	} {
+		var fake *kfake.Cluster
+		source := faked(t, "source", kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response {
+			return &kmsg.DescribeACLsResponse{Resources: []kmsg.DescribeACLsResponseResource{{
+				ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+				ACLs: []kmsg.DescribeACLsResponseResourceACL{{Principal: "User:*", Host: c.host, Operation: kmsg.ACLOperationAll, PermissionType: kmsg.ACLPermissionTypeDeny}},
+			}}}
+		}, func(made *kfake.Cluster) { fake = made })
+
+		versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), source.raw)
+		must(t, err)
+		versions.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: "metadata.version", MaxVersion: c.level}}
+		fake.ControlKey(kmsg.ApiVersions.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			fake.KeepControl()
+			resp := *versions
+			resp.SetVersion(req.GetVersion())
+			return &resp, nil, true
+		})
+
+		m, s := newTestMirror(t, source, target, "t", ""), &survey{}
+		m.ACLs = true
+		for range 2 {
+			must(t, m.followACLs(t.Context(), s))
+		}
+		if found := s.first(); len(found) > 0 {
+			t.Errorf("%s: expected the copying to go on, found %v", name, found)
+		}
+
+		m.checkDefaults(t.Context(), s)
+		found := s.first()
+		if named := strings.Count(fmt.Sprint(found), "from "+c.host) == 1; named != c.refused || (len(found) > 0) != c.refused {
+			t.Errorf("%s: expected a refusal that names it once: %v, found %v", name, c.refused, found)
 		}
 	}
 }
