@@ -92,7 +92,12 @@ func (m *mirror) checkUnread(ctx context.Context, p *pair, next int64, first kad
 	unread := cursor{m.source, read{log: &p.from, offset: next}, p.to.end}
 
 	if p.retentionMillis != noLimit && !shielded {
-		expired, err := p.findExpired(ctx, unread)
+		undatedToo, err := m.target.followsExpired(ctx, p, next, first)
+		if err != nil {
+			return err
+		}
+
+		expired, err := p.findExpired(ctx, unread, undatedToo)
 		if err != nil {
 			return err
 		}
@@ -130,9 +135,24 @@ func (p *pair) hasExpired(timestamp int64) bool {
 	return timestamp >= 0 && timestamp < time.Now().UnixMilli()-p.retentionMillis
 }
 
+// followsExpired tells whether the copy has records with a timestamp before next, and all of them have expired.
+// A batch without one is as old as the newest beside it in the store, so it may go with those.
+func (c *cluster) followsExpired(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) (bool, error) {
+	if first.Offset <= next {
+		return false, nil
+	}
+
+	resp, err := firstKeptRequest([]*pair{p}, p.retentionMillis).RequestWith(ctx, c.raw) // It asks for the time 0.
+	if err != nil {
+		return false, err
+	}
+	oldest, err := p.listedIn(resp)
+	return oldest.Offset < next, err
+}
+
 // findExpired returns the offsets of expired records in the first batch that has any, unless retention stops before it.
 // It goes by records, since compaction may take the younger ones out of a batch.
-func (p *pair) findExpired(ctx context.Context, unread cursor) (expired []int64, _ error) {
+func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) (expired []int64, _ error) {
 	next := unread.read.offset
 
 	for len(expired) == 0 {
@@ -142,7 +162,8 @@ func (p *pair) findExpired(ctx context.Context, unread cursor) (expired []int64,
 		}
 
 		err = batch.Iterate(b, func(r batch.Record) bool {
-			if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= next && p.hasExpired(r.Timestamp) {
+			goes := p.hasExpired(r.Timestamp) || undatedToo && b.MaxTimestamp() < 0
+			if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= next && goes {
 				expired = append(expired, offset)
 			}
 			return true

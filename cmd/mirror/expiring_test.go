@@ -103,3 +103,34 @@ func TestExpiredRecordsAreLookedUpInRequestsThatASlowStoreCanServe(t *testing.T)
 		}
 	}
 }
+
+func TestUnreadRecordsWithoutATimestampMayGoWithExpiredOnes(t *testing.T) {
+	t.Parallel()
+	source, target := startBroker(t), startBroker(t)
+	old, young, undated := time.Now().Add(-2*time.Hour), time.Now(), time.UnixMilli(-1)
+
+	// The group has read the first two records.
+	for topic, times := range map[string][]time.Time{
+		"old":     {old, old, undated, young},
+		"young":   {young, old, undated, young},
+		"undated": {undated, undated, undated, young},
+	} {
+		// The source keeps everything, as Kafka does in a segment with a young record.
+		created, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, topic)
+		must(t, err)
+		for _, at := range times {
+			must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Timestamp: at}).FirstErr())
+		}
+		must(t, source.CommitAllOffsets(t.Context(), topic, kadm.Offsets{topic: {0: {Topic: topic, TopicID: created.ID, At: 2, LeaderEpoch: -1}}}))
+
+		m := newTestMirror(t, source, target, topic, topic)
+		r, err := m.run(t.Context(), false, func(r *round) bool { return r.whole })
+		must(t, err)
+
+		r.pairs[0].retentionMillis = time.Hour.Milliseconds()
+		m.checkRetention(t.Context(), &r.survey, r.groups)
+		if found := fmt.Sprint(r.first()); strings.Contains(found, "has yet to read the offsets 2 to 2") != (topic == "old") || topic != "old" && found != "[]" {
+			t.Errorf("behind %s records: expected a refusal only behind old ones, found %s", topic, found)
+		}
+	}
+}
