@@ -53,7 +53,9 @@ func (d *dirty) look(ctx context.Context, t *settings.Topic) (due bool, err erro
 		if extents == 1 {
 			l.oldest, unread = d.oldest(ctx, x)
 		}
-		d.count(x, now)
+		if unread == nil {
+			unread = d.count(ctx, x, now)
+		}
 		last.add(x, t.SegmentBytes)
 		return unread == nil
 	})
@@ -88,19 +90,28 @@ func (d *dirty) look(ctx context.Context, t *settings.Topic) (due bool, err erro
 }
 
 // count adds an extent to the dirty part, which ends at the first that is too young.
-func (d *dirty) count(x *index.Extent, now int64) {
+// One without timestamps is as old as its upload, as a segment of Kafka is as old as its file.
+func (d *dirty) count(ctx context.Context, x *index.Extent, now int64) (err error) {
+	written := x.MaxTimestamp
+	if stored := d.w.o.Tables.Stored; written < 0 && !x.Lost && d.policy.LagMin > 0 && x.FirstOffset < d.end && stored != nil {
+		if written, err = stored(ctx, x); err != nil {
+			return err
+		}
+	}
+
 	d.lost = d.lost || x.Lost
 	switch {
 	case x.FirstOffset >= d.end:
-	case !d.policy.Ripe(x.MaxTimestamp, now):
+	case !d.policy.Ripe(written, now):
 		d.end = max(x.FirstOffset, d.from)
-		d.ripe = x.MaxTimestamp + min(d.policy.LagMin, math.MaxInt64-max(x.MaxTimestamp, 0))
+		d.ripe = written + min(d.policy.LagMin, math.MaxInt64-max(written, 0))
 	default:
 		d.log.Dirty += x.Bytes
 		if x.MaxTimestamp > 0 && (d.log.Oldest <= 0 || x.MaxTimestamp < d.log.Oldest) {
 			d.log.Oldest = x.MaxTimestamp
 		}
 	}
+	return nil
 }
 
 func (n *newest) add(x *index.Extent, most int64) {

@@ -515,3 +515,24 @@ func TestAbortedRecordsReplaceNothing(t *testing.T) {
 		w.expect("aborted in the tail", hot, "a@1")
 	})
 }
+
+func TestRecordsWithoutTimestampsWaitForTheLagInTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		uploaded := time.Now().UnixMilli()
+		w.tables.Stored = func(context.Context, *index.Extent) (int64, error) { return uploaded, nil }
+
+		topic := compacted
+		topic.MinCompactionLagMs = time.Hour.Milliseconds()
+		l := w.add(topic)
+		for range 3 {
+			w.append(l, batch.NewBuilder(batch.BuilderOptions{BaseOffset: l.end}).Add(-1, []byte("a"), []byte("v")).Build())
+		}
+
+		defer w.run()()
+		pass(55 * time.Minute)
+		w.expect("too young", l, "a@0 a@1 a@2")
+		pass(10 * time.Minute)
+		w.expect("old enough", l, "a@2")
+	})
+}
