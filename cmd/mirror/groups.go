@@ -479,10 +479,15 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 		var copies kadm.Offsets
 		for _, p := range g.positions {
 			if want := p.wanted(); p.to.At == want.At {
+				if g.moved { // The metadata is its consumers'.
+					want.Metadata = p.to.Metadata
+				}
 				copies.Add(want)
 			}
 		}
-		if g.moved || len(copies) == 0 {
+
+		// One that has only had members here, as in a rehearsal, is renewed too.
+		if g.inTarget || slices.ContainsFunc(g.positions, position.hasReadOn) || len(copies) == 0 {
 			continue
 		}
 

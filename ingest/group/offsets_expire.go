@@ -99,13 +99,14 @@ const clocksDiffer = 60_000
 
 // expired tells whether an offset's time is over (KIP-211): counted from when
 // the group became empty; for simple groups, and for topics that no member of
-// a stable group subscribes, from the commit.
+// a stable group subscribes, from the commit. Unlike in Kafka, a later commit
+// for an empty group counts too: a mirror's cut-over relies on it.
 func (c *offsets) expired(now int64, g *groupState, o committed) bool {
 	base := o.at
 	if cg := g.classic; cg != nil && cg.protocolType != "" {
 		switch {
 		case cg.state == stateEmpty:
-			base = cg.since
+			base = max(cg.since, o.at)
 		case cg.state != stateStable || cg.subscribed == nil || cg.protocolType != consumerProtocolType:
 			return false
 		}

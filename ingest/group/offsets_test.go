@@ -302,3 +302,24 @@ func TestOffsetsInUseStayYoung(t *testing.T) {
 		t.Fatalf("they expired %d ms after the last member had left", after)
 	}
 }
+
+func TestAnOffsetThatIsSetInAnEmptyGroupGetsItsWholeTime(t *testing.T) {
+	r := newRig(t)
+	r.o.RetentionCheck, r.o.OffsetsRetention = 3_600_000, day
+	r.c.Configure(r.o)
+
+	ids, gen := r.form("g", 1)
+	r.commit("g", ids[0], gen, "a", 1, nil)
+	get[*kmsg.LeaveGroupResponse](r, r.send(leaveReq("g", ids[0])))
+	r.pass(day / 2)
+	r.commit("g", "", -1, "a", 2, nil)
+
+	r.pass(day - 1)
+	if got := r.fetch("g", "a"); got != 2 {
+		t.Fatalf("expected offset 2 for a day after its commit, found %d", got)
+	}
+	r.pass(r.o.RetentionCheck + 1)
+	if r.c.group("g") != nil {
+		t.Fatal("the group is still there")
+	}
+}
