@@ -21,6 +21,8 @@ const (
 	stepsAtOnce = 16
 	// lanePartitions bounds the partitions of one request.
 	lanePartitions = 500
+	// lastsAtOnce bounds the copies whose last batches one request asks for.
+	lastsAtOnce = 32
 	// idle is the pause of a lane that has found nothing new.
 	idle = 100 * time.Millisecond
 )
@@ -111,7 +113,7 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 
 // step copies what one fetch brings, and returns its bytes.
 func (l *lane) step(ctx context.Context) (bytes int) {
-	pairs := slices.DeleteFunc(l.pairs, func(p *pair) bool { return !l.findLast(ctx, p) })
+	pairs := l.findLasts(ctx)
 	if l.pairs = nil; len(pairs) == 0 {
 		return 0
 	}
@@ -165,8 +167,35 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	return bytes
 }
 
-// findLast reads the batch with which the copy ends, unless that is known. It tells whether the copy can go on from there.
-func (l *lane) findLast(ctx context.Context, p *pair) bool {
+// findLasts returns the pairs that can go on. Their last batches may all be in the target's store. A broker reads
+// those of one request side by side, and a connection's requests one after the other.
+func (l *lane) findLasts(ctx context.Context) []*pair {
+	failed := map[*pair]bool{}
+	unknown := slices.DeleteFunc(slices.Clone(l.pairs), func(p *pair) bool { return p.last.end == p.to.end })
+
+	for len(unknown) > 0 {
+		reads := make([]*read, min(len(unknown), lastsAtOnce))
+		for i := range reads {
+			to := &unknown[i].to
+			reads[i] = &read{log: to, offset: max(to.end-1, to.start), lastEpoch: -1}
+		}
+		l.target.fetch(ctx, reads...)
+
+		var again []*pair
+		for i, r := range reads {
+			if p := unknown[i]; i > 0 && r.err == nil && len(r.batches) == 0 && r.offset < r.end { // The first is waited for.
+				again = append(again, p)
+			} else {
+				failed[p] = !l.findLast(ctx, p, r.batches...)
+			}
+		}
+		unknown = append(again, unknown[len(reads):]...)
+	}
+	return slices.DeleteFunc(l.pairs, func(p *pair) bool { return failed[p] })
+}
+
+// findLast reads the batch with which the copy ends, unless that is known or fetched. It tells whether the copy can go on from there.
+func (l *lane) findLast(ctx context.Context, p *pair, fetched ...batch.Batch) bool {
 	if p.last.end == p.to.end {
 		return true
 	}
@@ -175,7 +204,7 @@ func (l *lane) findLast(ctx context.Context, p *pair) bool {
 		return true
 	}
 
-	b, err := l.target.readLast(ctx, p)
+	b, err := l.target.readLast(ctx, p, fetched...)
 	if l.troubles.add(err, "%v in the target", p) || l.troubles.add(l.source.checkContinues(ctx, p, b), "%v in the source", p) {
 		return false
 	}
@@ -183,8 +212,8 @@ func (l *lane) findLast(ctx context.Context, p *pair) bool {
 	return true
 }
 
-func (c *cluster) readLast(ctx context.Context, p *pair) (batch.Batch, error) {
-	last := cursor{cluster: c, read: read{log: &p.to, offset: p.to.end - 1}, end: p.to.end}
+func (c *cluster) readLast(ctx context.Context, p *pair, fetched ...batch.Batch) (batch.Batch, error) {
+	last := cursor{cluster: c, read: read{log: &p.to, offset: p.to.end - 1, batches: fetched}, end: p.to.end}
 	b, err := last.peek(ctx)
 	if b == nil {
 		return nil, cmp.Or(err, errors.New("another mirror has made progress"))

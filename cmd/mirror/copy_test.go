@@ -1,0 +1,68 @@
+package mirror
+
+import (
+	"errors"
+	"math"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// withTopics returns a cluster that has a topic with one record for each value, and counts its fetches.
+func withTopics(t *testing.T, id string, values []string) (*cluster, []log, *atomic.Int64) {
+	var fetches atomic.Int64
+	c := faked(t, id, kmsg.DeleteACLs, nil, func(c *kfake.Cluster) {
+		c.ControlKey(kmsg.Fetch.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			fetches.Add(1)
+			return nil, nil, false
+		})
+	})
+
+	var records []*kgo.Record
+	for i, value := range values {
+		_, err := c.CreateTopic(t.Context(), 1, 1, nil, strconv.Itoa(i))
+		must(t, err)
+		records = append(records, &kgo.Record{Topic: strconv.Itoa(i), Value: []byte(value), Timestamp: time.UnixMilli(1000)})
+	}
+	must(t, c.raw.ProduceSync(t.Context(), records...).FirstErr())
+
+	topics, err := c.ListTopics(t.Context())
+	must(t, err)
+
+	logs := make([]log, len(values))
+	for i := range logs {
+		logs[i] = logOf(new(topics[strconv.Itoa(i)]), 0)
+		logs[i].end = 1
+	}
+	return c, logs, &fetches
+}
+
+func TestTheLastBatchesOfManyCopiesAreReadTogether(t *testing.T) {
+	const requests, diverged = 3, 40
+
+	values := make([]string, requests*lastsAtOnce)
+	for i := range values {
+		values[i] = strconv.Itoa(i)
+	}
+	target, to, fetches := withTopics(t, "target", values)
+	values[diverged] = "another"
+	source, from, _ := withTopics(t, "source", values)
+
+	l := &lane{mirror: &mirror{source: source, target: target}, troubles: &troubles{}, most: 1}
+	for i := range values {
+		l.pairs = append(l.pairs, &pair{from: from[i], to: to[i], lastCopiedEpoch: math.MaxInt32})
+	}
+	l.step(t.Context())
+
+	if n := fetches.Load(); n != requests {
+		t.Errorf("expected %d fetches in the target, found %d", requests, n)
+	}
+	if found := l.troubles.first(); len(found) != 1 || !errors.Is(found[0], errDiverged) || len(l.pairs) != len(values)-1 {
+		t.Errorf("expected all but one copy to go on, found %d of %d, and %v", len(l.pairs), len(values), found)
+	}
+}
