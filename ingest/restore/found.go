@@ -79,6 +79,12 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if info, err = metadata.FindCluster(ctx, meta); !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
 	}
+
+	// A second site asks every second, for years. The head tells a copy, and the rows can have megabytes.
+	if err := checkOwnSite(ctx, store, cluster, nil); errors.Is(err, errStandby) {
+		return info, err
+	}
+
 	c, err := ready(ctx, store, cluster)
 	if err != nil {
 		return info, err
