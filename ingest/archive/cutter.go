@@ -233,6 +233,9 @@ func (c *Cutter) step(ctx context.Context) error {
 			"object", format.CutKey(c.o.View.Cluster().Info.ID, c.known[len(c.known)-1].Number), "owner", by)
 		return c.tell(ctx)
 	}
+	if c.o.View.Cuts().TakenBy != "" {
+		return c.resume(ctx)
+	}
 	c.verify(ctx)
 	err := c.write(ctx)
 	if errors.Is(err, object.ErrExists) {
@@ -363,6 +366,20 @@ func (c *Cutter) reconsider(ctx context.Context) error {
 		c.term = term{stepped: c.stepped, told: c.told}
 	}
 	return err
+}
+
+// resume tells the brokers that a takeover was undone. Until they know, the store takes no checkpoint from them.
+func (c *Cutter) resume(ctx context.Context) error {
+	// The listing may have left the other cluster's checkpoint out, so that is asked for by name.
+	cuts, err := Cuts(ctx, c.o.Store, c.o.View.Cluster().Info.ID)
+	if err != nil || len(cuts) == 0 || len(c.known) == 0 || cuts[0].Number != c.known[len(c.known)-1].Number {
+		return err
+	}
+
+	if err := c.complete(ctx); err != nil {
+		return err
+	}
+	return c.tell(ctx)
 }
 
 // ours tells whether a cut that cannot be read is known to be this cluster's: it was

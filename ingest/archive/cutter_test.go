@@ -55,8 +55,9 @@ func inBubble(t *testing.T, shards int, o CutterOptions, fn func(*cutting)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		w := &cutting{t: t, ctx: ctx, meta: metadatamemory.New(), objects: memory.New(memory.Options{})}
-		if o.Store == nil {
-			o.Store = w.objects
+		store := o.Store
+		if store == nil {
+			store = w.objects
 		}
 		_, err := metadata.EnsureCluster(ctx, w.meta, metadata.ClusterInfo{ID: "c", Created: time.Now(), Owner: "we"})
 		w.check(err)
@@ -64,6 +65,7 @@ func inBubble(t *testing.T, shards int, o CutterOptions, fn func(*cutting)) {
 			w.views[i], err = metadata.OpenView(ctx, w.meta, metadata.ViewOptions{})
 			w.check(err)
 			o.Metadata, o.View, o.Logger = w.meta, w.views[i], slog.New(slog.DiscardHandler)
+			o.Store = &Guarded{Store: store, View: w.views[i]} // as in a broker
 			o.Office = func() bool { return int(w.office.Load()) == i }
 			w.cutters[i] = NewCutter(o)
 		}
