@@ -8,6 +8,7 @@ import (
 
 	"thermocline/cmd/config"
 	"thermocline/ingest/archive"
+	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -30,25 +31,53 @@ func withNextStore(ctx context.Context, c *config.Config, uploads, cold object.S
 	return f.Store(uploads, next), f.Store(cold, nextCold), nil
 }
 
-// checkCurrent fails if a store lacks the cluster's newest checkpoint and all later ones, as a copy of some time ago does.
-// It also fails for the store of a site that this one has replaced.
-func checkCurrent(ctx context.Context, store object.Store, view *metadata.View) error {
-	replaced, err := archive.IsPredecessorsStore(ctx, store, view.Cluster().Info)
-	if err != nil {
-		return err
-	}
-	if replaced {
-		return fmt.Errorf("%s has no checkpoint of this cluster, only those of a site that it has replaced: "+
-			"set store.url to the store that was promoted or restored: %w", store, marker.ErrOtherStore)
+// checkUnproved is for a store that may have the cluster's marker without being its store. sameURL tells that store.url
+// has proved itself before. That says nothing of store.next.url, where the broker goes if any move has ever ended there.
+func checkUnproved(ctx context.Context, b *Broker, sameURL bool) error {
+	store := b.uploads.Store
+	at := marker.FollowerOf(store).Position()
+	arrived := at != nil && at.Arrived
+	if sameURL && !arrived {
+		return nil
 	}
 
+	copied, err := restore.CheckOwnStore(ctx, store, b.view)
+	if err == nil && (!sameURL || copied != nil) {
+		err = checkCurrent(ctx, store, b.view)
+	}
+	if err == nil && copied != nil {
+		err = checkAllStopped(store, copied, b.view.Cluster(), b.id)
+	}
+
+	if arrived && errors.Is(err, marker.ErrOtherStore) {
+		return fmt.Errorf("store.next.url is used, since a move has ended there; if that was an earlier move, remove the setting: %w", err)
+	}
+	return err
+}
+
+// checkAllStopped fails while another broker has run since before a copy's newest checkpoint: it uses the copy's source.
+// This ends no broker, since a lease outlasts a stop.
+func checkAllStopped(store object.Store, copied *format.Cut, cluster *metadata.Cluster, self metadata.BrokerID) error {
+	brokers, err := metadata.CutBrokers(archive.Rows(copied))
+
+	for _, then := range brokers {
+		if now := cluster.Broker(then.ID); then.ID != self && now != nil && now.Alive && now.Epoch == then.Epoch {
+			return fmt.Errorf("%s is a copy that `thermocline store copy` has made while broker %d ran, so nothing is written there: "+
+				"set store.url to what that broker has: %w", store, then.ID, object.ErrUnavailable)
+		}
+	}
+	return err
+}
+
+// checkCurrent fails if a store lacks the cluster's newest checkpoint and all later ones, as a copy of some time ago does.
+func checkCurrent(ctx context.Context, store object.Store, view *metadata.View) error {
 	cluster, cuts := view.Cluster().Info.ID, view.Cuts()
 	if cuts.Newest == 0 || cuts.TakenBy != "" { // the checkpoint of a takeover may be deleted to undo it
 		return nil
 	}
 
 	found := false
-	err = store.List(ctx, format.CutPrefix(cluster), format.CutKey(cluster, cuts.Newest-1), func(i object.Info) bool {
+	err := store.List(ctx, format.CutPrefix(cluster), format.CutKey(cluster, cuts.Newest-1), func(i object.Info) bool {
 		number, err := format.ParseCutKey(cluster, i.Key)
 		found = err == nil && number >= cuts.Newest
 		return !found

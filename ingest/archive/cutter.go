@@ -304,7 +304,7 @@ func (c *Cutter) expel(ctx context.Context, head *format.Cut) (bool, error) {
 		return false, nil
 	}
 
-	if earlier, err := isOfEarlierCluster(ctx, c.o.Store, own, head.Number); !earlier {
+	if earlier, err := IsOfEarlierCluster(ctx, c.o.Store, own, head.Number); !earlier {
 		return false, err
 	}
 

@@ -40,7 +40,7 @@ func IsPredecessorsStore(ctx context.Context, store object.Store, own metadata.C
 		}
 
 		// A later cluster may have taken the store over.
-		earlier, err := isOfEarlierCluster(ctx, store, own, info.Number)
+		earlier, err := IsOfEarlierCluster(ctx, store, own, info.Number)
 		if tellsNothing(err) {
 			continue
 		}
@@ -57,8 +57,8 @@ func tellsNothing(err error) bool {
 	return errors.Is(err, object.ErrNotFound) || errors.Is(err, format.ErrCorrupt) || errors.Is(err, format.ErrVersion)
 }
 
-// isOfEarlierCluster tells whether a checkpoint's cluster was founded before another one.
-func isOfEarlierCluster(ctx context.Context, store object.Store, than metadata.ClusterInfo, number uint64) (bool, error) {
+// IsOfEarlierCluster tells whether a checkpoint's cluster was founded before another one.
+func IsOfEarlierCluster(ctx context.Context, store object.Store, than metadata.ClusterInfo, number uint64) (bool, error) {
 	cut, err := ReadCut(ctx, store, than.ID, number)
 	if err != nil {
 		return false, err

@@ -114,6 +114,10 @@ func (p *Plan) Proven() bool {
 // Look finds out what can be rebuilt, and changes nothing but a re-formed copy of the
 // metadata. insync.ErrRebuilt: another survivor was first.
 func Look(ctx context.Context, o Options) (p *Plan, err error) {
+	if err := checkStore(ctx, &o); err != nil {
+		return nil, err
+	}
+
 	p = &Plan{o: o, running: map[metadata.ReplicaID]bool{o.Self.ID: true}}
 	if o.Reformed { // by old rows a shard may seem lost that lives on other brokers
 		p.former = map[metadata.TopicID]bool{}

@@ -11,6 +11,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/wal/shard"
 )
@@ -26,6 +27,16 @@ const lifeBits = 32
 const restoreRemedy = "If no data directory of since then is left, `thermocline restore` brings the cluster back from the store"
 
 var errRebuiltElsewhere = fmt.Errorf("%w, on another broker or by a restore: start this one as usual, beside those. %s", insync.ErrRebuilt, restoreRemedy)
+
+// checkStore fails for a copy, and for another site's store. Neither knows what the lost brokers have acknowledged.
+func checkStore(ctx context.Context, o *Options) error {
+	copied, err := restore.CheckOwnStore(ctx, o.Store, o.View)
+	if copied != nil {
+		return fmt.Errorf("%s is a copy that `thermocline store copy` has made, and may lack the newest records: use the store that the broker ran with. "+
+			"If that is lost too, run `thermocline promote`: %w", o.Store, marker.ErrOtherStore)
+	}
+	return err
+}
 
 // readProgress reads the progress objects, by their names too, in case a listing lacks one.
 func (p *Plan) readProgress(ctx context.Context) (err error) {

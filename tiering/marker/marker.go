@@ -50,7 +50,7 @@ type Marker struct {
 	// hurried is set by Hurry.
 	hurried bool
 	// current is set by Require.
-	current *func(context.Context) error
+	current *func(ctx context.Context, sameURL bool) error
 }
 
 // New knows nothing yet: Start looks.
@@ -73,9 +73,9 @@ func (m *Marker) Moved() bool { return m.resumed && !m.sameURL }
 // Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
 func (m *Marker) Hurry() { m.hurried = true }
 
-// Require is called before Start. A store that the broker has not used at this URL must then pass
-// current too, whose error wraps ErrOtherStore if the store is an outdated copy of the cluster's.
-func (m *Marker) Require(current func(context.Context) error) { m.current = &current }
+// Require is called before Start. A store with the cluster's marker must then pass current too, whose error
+// wraps ErrOtherStore for an outdated copy, or for another site's store. sameURL is that of Resume.
+func (m *Marker) Require(current func(ctx context.Context, sameURL bool) error) { m.current = &current }
 
 // Responds tells whether a store gives any response in the time for which a restart waits.
 func Responds(ctx context.Context, store object.Store) bool {
@@ -222,8 +222,8 @@ func (m *Marker) once(ctx context.Context) error {
 	if found.ID != known {
 		return m.second(found, known)
 	}
-	if m.current != nil && !m.sameURL {
-		return (*m.current)(ctx)
+	if m.current != nil {
+		return (*m.current)(ctx, m.sameURL)
 	}
 	return nil
 }
