@@ -163,7 +163,7 @@ func (r *round) copyHandover(ctx context.Context, h *Handover, owner string) err
 	return nil
 }
 
-// listCheckpoints lists the source's checkpoints after the copy's newest, and copies the claims among them.
+// listCheckpoints lists the source's checkpoints after the copy's newest, and notes the claims among them.
 func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err error) {
 	var have uint64
 	if r.last != nil {
@@ -171,11 +171,10 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 	}
 
 	var highest uint64
-	var claims []object.Info
 	var numbers []archive.CutInfo
 	err = r.polled().List(ctx, format.CutPrefix(r.cluster), r.before(have), func(i object.Info) bool {
 		if strings.HasSuffix(i.Key, claimSuffix) && i.Key > r.claim {
-			claims = append(claims, i)
+			r.claims = append(r.claims, i)
 		}
 
 		number, err := format.ParseCutKey(r.cluster, i.Key)
@@ -211,15 +210,19 @@ func (r *round) listCheckpoints(ctx context.Context) (listed []object.Info, err 
 	if len(listed) > 0 {
 		r.newestListed = listed[len(listed)-1]
 	}
+	return listed, nil
+}
 
-	// Without the claim, brokers that are pointed at the copy would found the restored cluster once more.
-	for _, claim := range claims {
+// copyClaims keeps brokers that are pointed at the copy from founding the restored cluster once more.
+// The source must have been accepted: another history's claim would keep the copy's own promotion from being founded.
+func copyClaims(ctx context.Context, r *round) error {
+	for _, claim := range r.claims {
 		if err := r.transfer.copy(ctx, item{key: claim.Key, size: claim.Size}); err != nil {
-			return nil, err
+			return err
 		}
 		r.claim = claim.Key
 	}
-	return listed, nil
+	return nil
 }
 
 func (r *round) readCheckpoint(ctx context.Context, info object.Info) (*checkpoint, error) {

@@ -164,6 +164,9 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 			return false, err
 		}
 	}
+	if err := copyClaims(ctx, r); err != nil {
+		return false, err
+	}
 	if err := r.copySnapshots(ctx); err != nil {
 		return false, err
 	}
@@ -218,6 +221,8 @@ type round struct {
 	next Point
 	// fresh are the checkpoints to be copied, the oldest first.
 	fresh []*checkpoint
+	// claims are the founding claims to be copied.
+	claims []object.Info
 	// lastUnchanged tells that the source lists the checkpoint of last as it did when that was copied.
 	lastUnchanged bool
 	// passedOver is the newest checkpoint that the round has not tried to read: the copy has it, or there are too many.

@@ -223,6 +223,9 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	}
 	m.cluster = m.mark.Cluster
 
+	if err := checkIsNoCopy(ctx, m.o.From, m.cluster); err != nil {
+		return fmt.Errorf("the old store %s: %w", m.o.From, err)
+	}
 	if err := m.checkMayPause(ctx); err != nil {
 		return err
 	}
@@ -242,6 +245,23 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 
 	// A mistake in the brokers' settings should show before a copy that may take days.
 	return m.awaitReady(ctx)
+}
+
+// checkIsNoCopy refuses a backup. Brokers that an earlier run has left paused would go on in what is made of that.
+func checkIsNoCopy(ctx context.Context, store object.Store, cluster string) error {
+	newest, err := newestReadable(ctx, store, cluster)
+	if newest == nil {
+		return err
+	}
+
+	point, err := ReadLimit(ctx, store, newest)
+	if point != nil {
+		return fmt.Errorf("expected the brokers' store.url, found a copy that `thermocline store copy` has made: %w", ErrRefused)
+	}
+	if lost(err) {
+		return nil
+	}
+	return err
 }
 
 // checkMayPause tries the old store's keys before a copy that may take days. It creates an object that exists, which changes nothing.
