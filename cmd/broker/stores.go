@@ -256,7 +256,7 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	if c, ok := object.As[checked](b.uploads); ok && time.Since(c.of.silentAt) < silentFor {
 		b.marker.Hurry()
 	}
-	b.marker.Require(func(ctx context.Context, sameURL bool) error { return checkUnproved(ctx, b, sameURL) })
+	b.marker.RequireAlways(func(ctx context.Context, sameURL bool) error { return checkUnproved(ctx, b, sameURL) })
 	if err := b.marker.Start(ctx); err != nil {
 		return err
 	}

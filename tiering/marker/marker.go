@@ -49,7 +49,7 @@ type Marker struct {
 	resumed, sameURL bool
 	// hurried is set by Hurry.
 	hurried bool
-	// current is set by Require.
+	// current is set by RequireAlways.
 	current *func(ctx context.Context, sameURL bool) error
 }
 
@@ -73,9 +73,21 @@ func (m *Marker) Moved() bool { return m.resumed && !m.sameURL }
 // Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
 func (m *Marker) Hurry() { m.hurried = true }
 
-// Require is called before Start. A store with the cluster's marker must then pass current too, whose error
-// wraps ErrOtherStore for an outdated copy, or for another site's store. sameURL is that of Resume.
-func (m *Marker) Require(current func(ctx context.Context, sameURL bool) error) { m.current = &current }
+// Require is called before Start. A store that the broker has not used at this URL must then pass
+// current too, whose error wraps ErrOtherStore if the store is an outdated copy of the cluster's.
+func (m *Marker) Require(current func(context.Context) error) {
+	m.RequireAlways(func(ctx context.Context, sameURL bool) error {
+		if sameURL {
+			return nil
+		}
+		return current(ctx)
+	})
+}
+
+// RequireAlways is Require for a store at any URL. sameURL is that of Resume.
+func (m *Marker) RequireAlways(current func(ctx context.Context, sameURL bool) error) {
+	m.current = &current
+}
 
 // Responds tells whether a store gives any response in the time for which a restart waits.
 func Responds(ctx context.Context, store object.Store) bool {
