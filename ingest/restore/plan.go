@@ -209,8 +209,8 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	return p, p.signs(ctx, &o)
 }
 
-// checkNotFilling refuses the destination of a move that has not ended. Brokers would found the cluster there, and then
-// be sent to the old store. Its later checkpoints would look like those of a replaced life to them, and be deleted.
+// checkNotFilling refuses the destination of a move that has not ended. It may lack objects that the old store has,
+// and no broker goes on in it.
 func checkNotFilling(ctx context.Context, store object.Store) error {
 	err := storecopy.CheckNotFilling(ctx, store)
 	if errors.Is(err, storecopy.ErrRefused) {
