@@ -50,6 +50,7 @@ type (
 		EtcdAddr     string     `json:"etcd_addr,omitempty"`
 
 		ReadsNextStore bool `json:"reads_next_store,omitempty"`
+		KeptStoreURL   bool `json:"kept_store_url,omitempty"`
 		// CacheLease is in milliseconds.
 		CacheLease int64 `json:"cache_lease_ms,omitempty"`
 	}
@@ -168,6 +169,7 @@ func encodeBroker(b *Broker) []byte {
 		PeerAddr: b.PeerAddr, PeerVersion: b.PeerVersion, StateVersion: b.StateVersion, KnowsReaders: b.KnowsReaders, Epoch: b.Epoch, Version: b.Version,
 		AcksInSync: b.AcksInSync, AcksLeased: b.AcksLeased,
 		EtcdAddr: b.EtcdAddr, ReadsNextStore: b.ReadsNextStore, CacheLease: b.CacheLease.Milliseconds(),
+		KeptStoreURL: b.KeptStoreURL,
 	})
 }
 
@@ -187,6 +189,7 @@ func decodeBroker(r Row) (*Broker, error) {
 		KnowsReaders: row.KnowsReaders, Reader: kind == prefixReaders, Epoch: row.Epoch, Version: row.Version,
 		AcksInSync: row.AcksInSync, AcksLeased: row.AcksLeased,
 		EtcdAddr: row.EtcdAddr, ReadsNextStore: row.ReadsNextStore, CacheLease: time.Duration(row.CacheLease) * time.Millisecond,
+		KeptStoreURL: row.KeptStoreURL,
 	}, nil
 }
 

@@ -75,6 +75,8 @@ type Broker struct {
 	Reader bool
 	// ReadsNextStore is set for a reader that could read store.next.url when it started.
 	ReadsNextStore bool
+	// KeptStoreURL is set for a broker that has started with the store.url that it had used before.
+	KeptStoreURL bool
 	// CacheLease is how long the cache on its disk may keep a segment that the store has deleted.
 	// It is 0 without such a cache.
 	CacheLease time.Duration

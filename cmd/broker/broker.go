@@ -330,7 +330,7 @@ func (b *Broker) register(ctx context.Context, peerAddr string) error {
 			PeerVersion: transport.Version, StateVersion: partition.Version, Version: Version,
 			KnowsReaders: true, AcksInSync: b.cfg.AcksInSync(), AcksLeased: b.cfg.AcksLeased(), Reader: b.readers.leaders != nil,
 			EtcdAddr: b.etcd.addr(), ReadsNextStore: b.readers.leaders != nil && marker.FollowerOf(b.uploads).ReadsNext(ctx),
-			CacheLease: cacheLease(&b.cfg),
+			CacheLease: cacheLease(&b.cfg), KeptStoreURL: b.marker.Kept(),
 		},
 		Logger: b.log,
 	})

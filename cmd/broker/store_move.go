@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"thermocline/cmd/config"
 	"thermocline/ingest/archive"
@@ -46,7 +47,7 @@ func checkUnproved(ctx context.Context, b *Broker, sameURL bool) error {
 		err = checkCurrent(ctx, store, b.view)
 	}
 	if err == nil && copied != nil {
-		err = checkAllStopped(store, copied, b.view.Cluster(), b.id)
+		err = checkAllChanged(store, copied, b.view.Cluster(), b.id)
 	}
 
 	if arrived && errors.Is(err, marker.ErrOtherStore) {
@@ -55,18 +56,38 @@ func checkUnproved(ctx context.Context, b *Broker, sameURL bool) error {
 	return err
 }
 
-// checkAllStopped fails while another broker has run since before a copy's newest checkpoint: it uses the copy's source.
-// This ends no broker, since a lease outlasts a stop.
-func checkAllStopped(store object.Store, copied *format.Cut, cluster *metadata.Cluster, self metadata.BrokerID) error {
-	brokers, err := metadata.CutBrokers(archive.Rows(copied))
-
-	for _, then := range brokers {
-		if now := cluster.Broker(then.ID); then.ID != self && now != nil && now.Alive && now.Epoch == then.Epoch {
-			return fmt.Errorf("%s is a copy that `thermocline store copy` has made while broker %d ran, so nothing is written there: "+
-				"set store.url to what that broker has: %w", store, then.ID, object.ErrUnavailable)
-		}
+// checkAllChanged lets a broker use a copy only if the others have changed to it too. Otherwise its
+// shards' new records would lie in the backup alone. This ends no broker, since a lease outlasts a stop.
+func checkAllChanged(store object.Store, copied *format.Cut, cluster *metadata.Cluster, self metadata.BrokerID) error {
+	brokersThen, err := metadata.CutBrokers(archive.Rows(copied))
+	if err != nil {
+		return err
 	}
-	return err
+	refuse := func(reason string) error {
+		return fmt.Errorf("%s is a copy that `thermocline store copy` has made, so nothing is written there %s: "+
+			"set store.url to what the other brokers have: %w", store, reason, object.ErrUnavailable)
+	}
+
+	needsOther, hasOther := false, false
+	for _, other := range cluster.Brokers {
+		if other.ID == self {
+			continue
+		}
+
+		// A broker of 0.3.0 does not tell whether it has kept its URL.
+		ranThen := slices.ContainsFunc(brokersThen, func(then *metadata.Broker) bool { return then.ID == other.ID && then.Epoch == other.Epoch })
+		if other.Alive && (other.KeptStoreURL || ranThen) {
+			return refuse(fmt.Sprintf("while broker %d runs with its former store.url", other.ID))
+		}
+
+		needsOther = needsOther || len(cluster.Replicas(other.Replica)) > 0
+		hasOther = hasOther || other.Alive
+	}
+
+	if needsOther && !hasOther {
+		return refuse("until a second broker has started with a changed store.url")
+	}
+	return nil
 }
 
 // checkCurrent fails if a store lacks the cluster's newest checkpoint and all later ones, as a copy of some time ago does.

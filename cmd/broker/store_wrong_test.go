@@ -100,34 +100,99 @@ func TestStoreNextURLOfAnEarlierMoveIsNotWrittenTo(t *testing.T) {
 	refused(t, startError(t, withNext(lone(t, promoted), promoted)), "store.next.url")
 }
 
-func TestACopyServesOnlyIfItWasMadeWhileAllBrokersWereStopped(t *testing.T) {
-	t.Parallel()
-	meta, live, copied := metadatamemory.New(), memory.New(memory.Options{}), memory.New(memory.Options{})
-	brokers, stop := together(t, meta, live)
-	archived(t, brokers)
+// copiedCluster is three brokers, and a backup of their store.
+type copiedCluster struct {
+	t            *testing.T
+	meta         metadata.Store
+	live, copied object.Store
+	brokers      []*Broker
+	stop         func()
+}
 
-	copyAndJoin := func() error {
-		if _, err := restore.NewCopier(restore.CopyOptions{From: live, To: copied}).Round(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		return startError(t, Options{
-			Config: brokerConfig(t, 4, 3, "store.url", "file:///copy"), Metadata: meta, Uploads: copied, Cold: copied, Logger: slog.New(slog.DiscardHandler),
-		})
+func newCopiedCluster(t *testing.T) *copiedCluster {
+	c := &copiedCluster{t: t, meta: metadatamemory.New(), live: memory.New(memory.Options{}), copied: memory.New(memory.Options{})}
+	c.brokers, c.stop = together(t, c.meta, c.live)
+	archived(t, c.brokers)
+	return c
+}
+
+func (c *copiedCluster) copy() {
+	if _, err := restore.NewCopier(restore.CopyOptions{From: c.live, To: c.copied}).Round(c.t.Context()); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// restart starts a stopped broker with its data, on either store.
+func (c *copiedCluster) restart(i int, store object.Store) *Broker {
+	config := brokerConfig(c.t, i+1, 3, "store.url", "file:///unused", "data.dir", c.brokers[i].cfg.DataDir)
+	if store == c.copied {
+		config.StoreURL = "file:///copy"
 	}
 
-	// A checkpoint may come in between, and then the copy is outdated.
+	b, err := Start(c.t.Context(), Options{Config: config, Metadata: c.meta, Uploads: store, Cold: store, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { _ = b.Close() })
+	return b
+}
+
+// awaitDoubt waits until a broker gives a reason for leaving its store alone.
+func awaitDoubt(t *testing.T, b *Broker, reason string) {
+	t.Helper()
 	until(t, func() error {
-		switch err := copyAndJoin(); {
+		switch err := b.marker.Doubt(); {
 		case err == nil:
-			t.Fatal("a broker has taken the backup of a running cluster for its store")
-		case !strings.Contains(err.Error(), "has made while broker"):
+			t.Fatal("a broker has taken the backup for its store")
+		case !strings.Contains(err.Error(), reason):
 			return err
 		}
 		return nil
 	})
+}
 
-	stop()
-	if err := copyAndJoin(); err != nil {
-		t.Errorf("after all have stopped: %v", err)
-	}
+func TestABrokerJoinsNoBackupOfARunningCluster(t *testing.T) {
+	t.Parallel()
+	c := newCopiedCluster(t)
+
+	// A checkpoint may come in between, and then the copy is outdated.
+	until(t, func() error {
+		c.copy()
+		err := startError(t, Options{
+			Config: brokerConfig(t, 4, 3, "store.url", "file:///copy"), Metadata: c.meta, Uploads: c.copied, Cold: c.copied, Logger: slog.New(slog.DiscardHandler),
+		})
+
+		switch {
+		case err == nil:
+			t.Fatal("a broker has taken the backup of a running cluster for its store")
+		case !strings.Contains(err.Error(), "runs with its former store.url"):
+			return err
+		}
+		return nil
+	})
+}
+
+func TestOneBrokerTakesNoBackupWhenAllRestart(t *testing.T) {
+	t.Parallel()
+	c := newCopiedCluster(t)
+	c.stop()
+	c.copy()
+
+	mistaken := c.restart(0, c.copied)
+	awaitDoubt(t, mistaken, "until a second broker")
+
+	c.restart(1, c.live)
+	awaitDoubt(t, mistaken, "while broker 2 runs")
+}
+
+func TestACopyServesOnceTheBrokersHaveChangedToIt(t *testing.T) {
+	t.Parallel()
+	c := newCopiedCluster(t)
+	c.stop()
+	c.copy()
+
+	first, second := c.restart(0, c.copied), c.restart(1, c.copied)
+	until(t, first.marker.Doubt)
+	until(t, second.marker.Doubt)
+	until(t, c.restart(2, c.copied).marker.Doubt)
 }

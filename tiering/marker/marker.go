@@ -70,6 +70,9 @@ func (m *Marker) Resume(sameURL bool) { m.resumed, m.sameURL = true, sameURL }
 // Moved tells whether the broker has used its store under another URL before. This one may be a copy that lacks objects.
 func (m *Marker) Moved() bool { return m.resumed && !m.sameURL }
 
+// Kept tells whether the broker has used its store under this URL before.
+func (m *Marker) Kept() bool { return m.sameURL }
+
 // Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
 func (m *Marker) Hurry() { m.hurried = true }
 
