@@ -27,6 +27,9 @@ type Position struct {
 	Ready string `json:"ready,omitempty"`
 	// Paused is the number of the pause that it keeps. None of its writes is under way.
 	Paused int `json:"paused,omitempty"`
+	// PausedBy is the Step.Run of that pause. It shows that the command has paused this broker's store, and no other.
+	// A broker of 0.3.0 leaves it out.
+	PausedBy string `json:"paused_by,omitempty"`
 	// Arrived tells that it uses the store of store.next.url.
 	Arrived bool `json:"arrived,omitempty"`
 	// Failure is why it cannot use that store.
@@ -75,7 +78,7 @@ func (f *Follower) Position() *Position {
 	defer f.mu.Unlock()
 	p := f.position
 	if f.old.State == Paused && f.writes == 0 && !p.Arrived {
-		p.Paused = f.old.Number
+		p.Paused, p.PausedBy = f.old.Number, f.old.Run
 	}
 	return &p
 }

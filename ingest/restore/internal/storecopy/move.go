@@ -247,7 +247,7 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	return m.awaitReady(ctx)
 }
 
-// checkIsNoCopy refuses a backup. Brokers that an earlier run has left paused would go on in what is made of that.
+// checkIsNoCopy refuses a backup before a copy that may take days.
 func checkIsNoCopy(ctx context.Context, store object.Store, cluster string) error {
 	newest, err := newestReadable(ctx, store, cluster)
 	if newest == nil {
@@ -418,8 +418,10 @@ func (m *Mover) decide(ctx context.Context, pause marker.Step) error {
 		return err
 	}
 
-	paused := func(p marker.Position) bool { return p.Paused == pause.Number && p.Ready == pause.Move }
-	if err := m.awaitBrokers(ctx, "has not paused its uploads", paused); err != nil {
+	paused := func(p marker.Position) bool {
+		return p.Paused == pause.Number && p.Ready == pause.Move && (p.PausedBy == "" || p.PausedBy == pause.Run)
+	}
+	if err := m.awaitBrokers(ctx, fmt.Sprintf("has not paused its uploads, or does not use %s", m.o.From), paused); err != nil {
 		return err
 	}
 

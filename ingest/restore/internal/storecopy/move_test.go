@@ -479,6 +479,27 @@ func TestAMoveRefusesAStoreThatIsInUse(t *testing.T) {
 	})
 }
 
+// The second run's pause has the number of the one that the brokers keep, but in another store.
+func TestAMoveTakesNoPauseOfAnotherStoreForItsOwn(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		s.killInPause()
+
+		mark, err := marker.Read(t.Context(), s.old)
+		s.must(err)
+		mistaken := s.options(nil)
+		mistaken.From = memory.New(memory.Options{})
+		s.must(marker.Write(t.Context(), mistaken.From, mark))
+		s.must(WriteJSON(t.Context(), mistaken.From, movedCluster+"/outdated", 1))
+
+		if err := s.move(mistaken); err == nil || !strings.Contains(err.Error(), "or does not use") {
+			s.t.Fatalf("expected a move that finds no pause, found %v", err)
+		}
+
+		s.must(s.move(s.options(nil)))
+		s.checkMoved()
+	})
+}
+
 func TestAMoveRefusesReadOnlyKeysBeforeItCopies(t *testing.T) {
 	inMoveScene(t, func(s *moveScene) {
 		readOnly := faulty.New(s.old, 1)
