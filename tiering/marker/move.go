@@ -100,6 +100,9 @@ func readStep(ctx context.Context, store object.Store, number int) (Step, error)
 	step := Step{Number: number}
 	body := make([]byte, stepBytesMax)
 	n, err := store.GetRange(ctx, step.key(), 0, body)
+	if errors.Is(err, object.ErrRange) || errors.Is(err, object.ErrCorrupt) {
+		return Step{}, damagedStep(step, err)
+	}
 	if err != nil {
 		return Step{}, err
 	}
@@ -109,9 +112,14 @@ func readStep(ctx context.Context, store object.Store, number int) (Step, error)
 	case step.V > stepVersion:
 		return Step{}, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", step.key(), step.V, stepVersion, format.ErrVersion)
 	case err != nil || step.V < 1 || step.State == "":
-		return Step{}, fmt.Errorf("%s: expected JSON with a version and a state, found %.40q: %w", step.key(), body[:n], format.ErrCorrupt)
+		return Step{}, damagedStep(step, fmt.Errorf("expected JSON with a version and a state, found %.40q: %w", body[:n], format.ErrCorrupt))
 	}
 	return step, nil
+}
+
+func damagedStep(step Step, err error) error {
+	return fmt.Errorf("%s: %w. If the cluster uses this store, and no `thermocline store move` runs, make it store.url, remove store.next.url, "+
+		"and delete the folder %s in it", step.key(), err, StepPrefix)
 }
 
 // TakeStep writes a step unless its number is taken. It returns the step that has the number then.

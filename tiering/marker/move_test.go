@@ -2,9 +2,11 @@ package marker
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 )
 
@@ -28,6 +30,20 @@ func TestAStoreIsOutdatedOnceTheClusterHasLeftIt(t *testing.T) {
 		}
 		if _, _, err := Cluster(t.Context(), store); !errors.Is(err, want) {
 			t.Errorf("%s: expected %v, found %v", state, want, err)
+		}
+	}
+}
+
+func TestADamagedStepNamesItsRemedy(t *testing.T) {
+	for _, content := range []string{"", `{"v":1,"sta`} {
+		store := memory.New(memory.Options{})
+		err := store.Put(t.Context(), Step{Number: 1}.key(), strings.NewReader(content), object.PutOptions{CRC32C: object.CRC32C([]byte(content))})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if _, err := LastStep(t.Context(), store); !Unreadable(err) || !strings.Contains(err.Error(), "delete the folder "+StepPrefix) {
+			t.Errorf("%q: expected an unreadable step and its remedy, found %v", content, err)
 		}
 	}
 }
