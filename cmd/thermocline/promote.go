@@ -221,6 +221,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	}
 
 	promotion.Say("The copy is promoted. Start the brokers here, unless they wait already, and point the clients here.")
+	warnOfEarlierSite(promotion)
 	if !promotion.OldFenced {
 		promotion.Say("The old site refuses writes only if its store.copy.url reaches this store. When its own store is back, and before its brokers start, run this again with --old-store.")
 	}

@@ -52,8 +52,17 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 		return errors.New("the old store has not taken the fence: give --old-store the old brokers' store.url with keys that may write, or see that the old brokers have store.copy.url")
 	default:
 		promotion.Say("The old site is fenced. Its brokers read that in their store, so start them only while that responds.")
+		warnOfEarlierSite(promotion)
 	}
 	return nil
+}
+
+// warnOfEarlierSite keeps the fence of the first of three sites from passing for that of the second.
+func warnOfEarlierSite(promotion *restore.Promotion) {
+	if promotion.OldIsEarlier {
+		promotion.Say("WARNING: %s is the store of an earlier site, and not of the one that this promotion has replaced. "+
+			"Run this with that one's store as --old-store too, unless you have: until then it refuses writes only if its store.copy.url reaches this store.", promotion.Old)
+	}
 }
 
 // bringOver copies the objects that the promoted site has lost from the old one, and returns what it still lacks.

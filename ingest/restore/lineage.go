@@ -215,7 +215,7 @@ func (p *Promotion) tellDescendant(ctx context.Context, h *storecopy.Handover) e
 		return err
 	}
 
-	if err := p.checkReplaces(ctx, newest); err != nil {
+	if p.OldIsEarlier, err = p.checkReplaces(ctx, newest); err != nil {
 		return err
 	}
 
@@ -246,10 +246,11 @@ func checkIsSite(ctx context.Context, store object.Store, cluster string) error 
 }
 
 // checkReplaces fails unless the cluster in the old store descends from a life that this site's history has replaced.
-func (p *Promotion) checkReplaces(ctx context.Context, newestThere []string) error {
+// earlier tells that an earlier promotion has replaced it, so it is not the copy's source.
+func (p *Promotion) checkReplaces(ctx context.Context, newestThere []string) (earlier bool, _ error) {
 	theirs, err := ancestors(ctx, p.Old, p.cluster, newestThere)
 	if err != nil {
-		return err
+		return false, err
 	}
 	descendsFromAny := func(owners []string) bool {
 		return slices.ContainsFunc(theirs, func(a ancestor) bool { return slices.Contains(owners, a.owner) })
@@ -258,15 +259,20 @@ func (p *Promotion) checkReplaces(ctx context.Context, newestThere []string) err
 	// The old store may be the promoted one under another name, a copy of it, or its successor.
 	own, err := newestOwners(ctx, p.Copy, p.cluster)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if len(own) > 0 && own[0] != p.owner && descendsFromAny(own) {
-		return fmt.Errorf("the cluster in %s is the promoted one, or has taken its place", p.Old)
+		return false, fmt.Errorf("the cluster in %s is the promoted one, or has taken its place", p.Old)
 	}
 
 	replaced, err := replacedAndFormer(ctx, p.Copy, p.cluster)
-	if err != nil || descendsFromAny(append(replaced, cmp.Or(p.owner, storecopy.FirstOwner))) {
-		return err
+	switch {
+	case err != nil:
+		return false, err
+	case descendsFromAny([]string{cmp.Or(p.owner, storecopy.FirstOwner)}):
+		return false, nil
+	case descendsFromAny(replaced):
+		return true, nil
 	}
-	return fmt.Errorf("the cluster in %s is not known to descend from one that was replaced, as after `restore --ignore-promotion`: stop its brokers", p.Old)
+	return false, fmt.Errorf("the cluster in %s is not known to descend from one that was replaced, as after `restore --ignore-promotion`: stop its brokers", p.Old)
 }

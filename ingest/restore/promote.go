@@ -68,6 +68,8 @@ type Promotion struct {
 	OldFenced bool
 	// untold is why it does not, or nil.
 	untold error
+	// OldIsEarlier tells that Old is the store of a site before the copy's source. The source is then not fenced through its own store.
+	OldIsEarlier bool
 }
 
 // Open reads whose copy it is. done tells that it has been promoted or restored already.

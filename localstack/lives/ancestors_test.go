@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -77,6 +78,12 @@ func TestTheFirstSiteIsFencedAndComparedFromAnyLaterOne(t *testing.T) {
 				latest := change(s, s.to)
 				if !s.fences(latest, s.bucket) {
 					s.failf("expected the first site to be fenced")
+				}
+
+				told := s.open(latest.Store, s.bucket.Store)
+				s.must(told.Fence(s.ctx))
+				if want := strings.HasPrefix(name, "replaced"); told.OldIsEarlier != want {
+					s.failf("expected %v for whether a site lies between the two, found %v", want, told.OldIsEarlier)
 				}
 
 				ends, err := restore.ReadEnds(s.ctx, latest.Store, s.bucket.Store)
