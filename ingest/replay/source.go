@@ -69,6 +69,10 @@ func Find(ctx context.Context, store object.Store, name string, at time.Time) (*
 
 // FindAll is Find for several topics, all as of the same moment.
 func FindAll(ctx context.Context, store object.Store, names []string, at time.Time) ([]*Topic, error) {
+	if err := restore.CheckNotFilling(ctx, store); err != nil {
+		return nil, err
+	}
+
 	plan, err := restore.Read(ctx, restore.Options{Store: store, To: at}, 0)
 	if err != nil {
 		return nil, err
@@ -151,6 +155,10 @@ func held(plan *restore.Plan, name string) (ids []metadata.TopicID) {
 // made it anew, or somebody brought it back in part. Those without records are passed
 // over; of several that have some, the caller has to choose one by its time.
 func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, time.Time, error) {
+	if err := restore.CheckNotFilling(ctx, store); err != nil {
+		return nil, time.Time{}, err
+	}
+
 	id, _, err := marker.Cluster(ctx, store)
 	if errors.Is(err, object.ErrNotFound) {
 		err = fmt.Errorf("%s has no %s: it is no cluster's store", store, format.MarkerKey)

@@ -169,7 +169,7 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.open(ctx, &o); err != nil {
 		return nil, err
 	}
-	if err := checkNotFilling(ctx, o.Store); err != nil {
+	if err := CheckNotFilling(ctx, o.Store); err != nil {
 		return nil, err
 	}
 	successor, err := knownSuccessor(ctx, p, &o)
@@ -209,9 +209,9 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	return p, p.signs(ctx, &o)
 }
 
-// checkNotFilling refuses the destination of a move that has not ended. It may lack objects that the old store has,
+// CheckNotFilling refuses the destination of a move that has not ended. It may lack objects that the old store has,
 // and no broker goes on in it.
-func checkNotFilling(ctx context.Context, store object.Store) error {
+func CheckNotFilling(ctx context.Context, store object.Store) error {
 	err := storecopy.CheckNotFilling(ctx, store)
 	if errors.Is(err, storecopy.ErrRefused) {
 		return fmt.Errorf("%s: %w. If that one is lost, or says that the cluster has moved here, delete the folder %s in this one, and give it to the brokers as store.url",

@@ -2,7 +2,9 @@ package lives
 
 import (
 	"testing"
+	"time"
 
+	"thermocline/ingest/replay"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -51,6 +53,12 @@ func TestTheDestinationOfAnUnfinishedMoveIsNotTakenForTheClustersStore(t *testin
 		s.expect(restore.GiveUpMove(s.ctx, next.Store), nil, unfinished)
 
 		_, err = restore.Look(s.ctx, restore.Options{Store: next.Store})
+		s.expect(err, nil, unfinished)
+
+		topic := s.plan(s.bucket.Store).Topics[0].Name
+		_, err = replay.Find(s.ctx, next.Store, topic, time.Time{})
+		s.expect(err, nil, unfinished)
+		_, _, err = replay.FindDeleted(s.ctx, next.Store, topic)
 		s.expect(err, nil, unfinished)
 
 		// Before its pause a move has not written the marker.
