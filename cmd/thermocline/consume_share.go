@@ -142,7 +142,13 @@ func (s *shareReader) prepare(ctx context.Context, topics []string) error {
 	}
 
 	for _, topic := range topics {
-		if n := skipped[topic]; n > 0 {
+		n := skipped[topic]
+		switch {
+		case n == 0:
+		case len(started[topic]) > 0: // No request tells which partitions were added.
+			s.notice("group %s has not begun some partitions of %s, which have %s; it skips those, unless the partitions were added after it began to read the topic",
+				cli.Shown(name), cli.Shown(topic), counted(n, "record"))
+		default:
 			s.notice("group %s begins at the end of %s, after %s; to have them too, stop its members and run: %s",
 				cli.Shown(name), cli.Shown(topic), counted(n, "record"), s.o.withNames(rewindShareGroup, topic))
 		}

@@ -96,6 +96,23 @@ func TestNewShareGroupSaysWhatItSkips(t *testing.T) {
 	}
 }
 
+func TestAShareGroupIsNotSaidToSkipAnAddedPartition(t *testing.T) {
+	t.Parallel()
+	c := queue(t, 3)
+	b := c.ListenAddrs()[0]
+	mustCLI(t, "", "topic", "alter", "seeded", "--partitions", "9", "-b", b)
+	mustCLI(t, numbers(1, 2), "produce", "seeded", "-q", "--partition", "8", "-b", b)
+
+	var said bytes.Buffer
+	cmd := root()
+	cmd.SetOut(&said)
+	cmd.SetErr(&said)
+	cmd.SetArgs([]string{"consume", "seeded", "--share-group", "w", "--count", "1", "-b", b})
+	if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.Contains(said.String(), "2 records; it skips those, unless the partitions were added") {
+		t.Fatalf("found %v; it said %q", err, &said)
+	}
+}
+
 func TestShareGroupMistakesAreExplained(t *testing.T) {
 	t.Parallel()
 	c := queue(t, 1)
