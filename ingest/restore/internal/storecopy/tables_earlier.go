@@ -103,28 +103,31 @@ func (v *verifier) mendEarlierVersions(ctx context.Context, newest *tables.Backu
 	return nil
 }
 
-// readEarlierVersion audits the files that a version has added since the last one that was read whole, and returns which that is now.
+// readEarlierVersion audits a version's manifest list, and the files that it has added since the last one that was read whole, and returns which that is now.
 func (v *verifier) readEarlierVersion(ctx context.Context, version, last *tables.Backup) (*tables.Backup, error) {
-	err := version.Each(ctx, last, func(o iceberg.Object) error {
-		it := tableItem(version, o)
+	if err := v.readEarlierObject(ctx, listItem(version)); err != nil {
+		return last, err
+	}
 
-		// Either store may let go of an earlier version at any time.
-		var damage *lossError
-		if err := v.audit.read(ctx, it); !errors.As(err, &damage) {
-			return err
-		}
-		if v.audit.isMissing(ctx, it.key) {
-			return nil
-		}
-
-		_, err := v.audit.checkObject(ctx, it)
-		return err
-	})
-
+	err := version.Each(ctx, last, func(o iceberg.Object) error { return v.readEarlierObject(ctx, tableItem(version, o)) })
 	if tables.Damaged(err) {
 		return last, nil
 	}
 	return version, err
+}
+
+// readEarlierObject passes over one that is missing: either store may let go of an earlier version at any time.
+func (v *verifier) readEarlierObject(ctx context.Context, it item) error {
+	var damage *lossError
+	if err := v.audit.read(ctx, it); !errors.As(err, &damage) {
+		return err
+	}
+	if v.audit.isMissing(ctx, it.key) {
+		return nil
+	}
+
+	_, err := v.audit.checkObject(ctx, it)
+	return err
 }
 
 func (v *verifier) mendEarlierVersion(ctx context.Context, version *tables.Backup) error {
