@@ -12,6 +12,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
@@ -48,11 +49,15 @@ func (c *Copier) Verify(ctx context.Context) (Verified, error) {
 	}
 
 	a := newAudit(c.o, c.cluster)
-	if err := (&verifier{c, a}).prepare(ctx, point, unmarked); err != nil {
+	v := &verifier{c, a}
+	if err := v.prepare(ctx, point, unmarked); err != nil {
 		return Verified{}, err
 	}
 
 	if err = a.takeRecorded(ctx, point); err == nil {
+		err = v.mendMarkerID(ctx)
+	}
+	if err == nil {
 		err = checkSourceLives(ctx, c, point)
 	}
 	return Verified{a.recorded.Checkpoint, a.objects, int64(len(a.found.Repaired)), int64(len(a.found.Lost))}, err
@@ -201,6 +206,36 @@ func (v *verifier) mendMarker(ctx context.Context) error {
 		return fmt.Errorf("the destination %s: %w", v.o.To, err)
 	}
 	v.audit.noteRepaired(format.MarkerKey, errors.New("it was missing or damaged"))
+	return nil
+}
+
+// mendMarkerID gives the marker the id that the audited checkpoint has, since no broker starts with another.
+// A marker has no checksum of its own, so the source's is no better witness.
+func (v *verifier) mendMarkerID(ctx context.Context) error {
+	cut, err := archive.ReadCut(ctx, v.o.To, v.cluster, v.audit.recorded.Checkpoint)
+	var found format.Marker
+	if err == nil {
+		found, err = marker.Read(ctx, v.o.To)
+	}
+	if lost(err) { // It has been reported, or the checkpoint has just expired.
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
+	}
+
+	id, err := metadata.CutStoreMark(archive.Rows(cut))
+	if err != nil || id == "" || id == found.ID {
+		return err
+	}
+
+	if err := v.checkFence(ctx); err != nil {
+		return err
+	}
+	if err := v.transfer.writeSmall(ctx, format.MarkerKey, format.Marker{Cluster: v.cluster, ID: id}.Encode()); err != nil {
+		return fmt.Errorf("the destination %s: %w", v.o.To, err)
+	}
+	v.audit.noteRepaired(format.MarkerKey, fmt.Errorf("expected the id %s, found %q", id, found.ID))
 	return nil
 }
 
