@@ -85,8 +85,12 @@ func OpenExisting(dir string) (*Store, error) {
 	return &Store{dir: dir, hasUploads: err == nil, sync: (*os.File).Sync, durable: map[string]bool{dir: true}}, nil
 }
 
-// checkMounted fails if the directory is no longer the one that was opened. Its objects are not missing then.
-func (s *Store) checkMounted(op, key string) error {
+// checkMounted fails if the directory is no longer the one that was opened, or a link on the way to a path
+// leads nowhere. Its objects are not missing then.
+func (s *Store) checkMounted(op, key, path string) error {
+	if link := brokenLinkTo(path); link != "" {
+		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("the link %s leads nowhere: check that its disk is mounted, or remove it", link))
+	}
 	if !s.hasUploads {
 		return nil
 	}
@@ -95,6 +99,21 @@ func (s *Store) checkMounted(op, key string) error {
 		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("%s is not as it was opened: check that its disk is mounted: %s", s.dir, err.Error()))
 	}
 	return nil
+}
+
+// brokenLinkTo returns the last part of a path that exists, if that is a symbolic link which cannot be followed.
+func brokenLinkTo(path string) string {
+	info, err := os.Lstat(path)
+	if above := filepath.Dir(path); err != nil && above != path {
+		return brokenLinkTo(above)
+	}
+
+	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return path
+		}
+	}
+	return ""
 }
 
 func (s *Store) removeStale() error {
@@ -147,6 +166,11 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 	if errors.Is(err, fs.ErrNotExist) { // Somebody has removed a folder, or mounted another disk.
 		s.forgetFolders()
 		err = s.publish(f.Name(), name, o.IfAbsent)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		if away := s.checkMounted("put", key, name); away != nil {
+			return away
+		}
 	}
 	if err != nil {
 		return object.NewError("put", key, kind(err, object.ErrNoBucket), err)
@@ -299,7 +323,7 @@ func (s *Store) open(ctx context.Context, op, key string) (f *os.File, size int6
 	}
 	f, err = os.Open(name)
 	if err != nil {
-		if away := s.checkMounted(op, key); away != nil {
+		if away := s.checkMounted(op, key, name); away != nil {
 			return nil, 0, 0, away
 		}
 		return nil, 0, 0, object.NewError(op, key, kind(err, object.ErrNotFound), err)
@@ -333,7 +357,7 @@ func (s *Store) Delete(ctx context.Context, keys []string) (map[string]error, er
 		case err == nil:
 			folders[filepath.Dir(name)] = append(folders[filepath.Dir(name)], key)
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR):
-			if err := s.checkMounted("delete", key); err != nil {
+			if err := s.checkMounted("delete", key, name); err != nil {
 				failed[key] = err
 			}
 		default:

@@ -108,7 +108,7 @@ func (s *Store) List(ctx context.Context, prefix, after string, fn func(object.I
 	if _, err := s.walk(ctx, s.dir, "", prefix, after, fn); err != nil {
 		return err
 	}
-	return s.checkMounted("list", prefix)
+	return s.checkMounted("list", prefix, s.dir)
 }
 
 // walk lists one folder, whose keys begin with base; going is false when fn
@@ -120,6 +120,9 @@ func (s *Store) walk(ctx context.Context, folder, base, prefix, after string, fn
 	entries, err := s.read(folder, base)
 	if err != nil {
 		return false, object.NewError("list", prefix, kind(err, object.ErrNoBucket), err)
+	}
+	if len(entries) == 0 {
+		return true, s.checkMounted("list", prefix, folder)
 	}
 	for _, e := range entries {
 		if e.folder != "" {
@@ -136,7 +139,10 @@ func (s *Store) walk(ctx context.Context, folder, base, prefix, after string, fn
 			continue
 		}
 		info, err := s.describe(e.key)
-		if errors.Is(err, fs.ErrNotExist) {
+		if gone, is := errors.AsType[*fs.PathError](err); is && errors.Is(err, fs.ErrNotExist) {
+			if away := s.checkMounted("list", e.key, gone.Path); away != nil {
+				return false, away
+			}
 			continue
 		}
 		if err != nil {
@@ -183,11 +189,15 @@ func (s *Store) read(folder, base string) ([]listed, error) {
 }
 
 // isFolder follows a symbolic link, as reads and writes do, unless it leads back to a folder on the way here.
+// One that leads nowhere counts by its name, since its disk may only be away.
 func isFolder(parent string, entry fs.DirEntry) bool {
 	if entry.Type()&fs.ModeSymlink == 0 {
 		return entry.IsDir()
 	}
 	info, err := os.Stat(filepath.Join(parent, entry.Name()))
+	if errors.Is(err, fs.ErrNotExist) {
+		return !strings.HasSuffix(entry.Name(), objectSuffix)
+	}
 	return err == nil && info.IsDir() && !isOnPath(info, parent)
 }
 

@@ -38,6 +38,45 @@ func TestAListingFollowsLinksAsAReadDoes(t *testing.T) {
 	}
 }
 
+func TestALinkToADiskThatIsAwayIsAnOutage(t *testing.T) {
+	for _, moved := range []string{"c", "c/runs", "c/runs/1.o"} {
+		ctx, dir, elsewhere := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "moved")
+		store, err := Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		put := func(key string) error {
+			return store.Put(ctx, key, strings.NewReader("x"), object.PutOptions{CRC32C: object.CRC32C([]byte("x"))})
+		}
+		list := func(prefix string) error { return store.List(ctx, prefix, "", func(object.Info) bool { return true }) }
+
+		err = errors.Join(put("c/runs/1"), os.RemoveAll(filepath.Join(dir, moved)), os.Symlink(elsewhere, filepath.Join(dir, moved)))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		failures := map[string]error{"list": list("c/runs/"), "list all": list("")}
+		_, failures["head"] = store.Head(ctx, "c/runs/1")
+		_, failures["get"] = store.GetRange(ctx, "c/runs/1", 0, make([]byte, 1))
+		if !strings.HasSuffix(moved, objectSuffix) {
+			failed, _ := store.Delete(ctx, []string{"c/runs/1"})
+			failures["delete"], failures["put"] = failed["c/runs/1"], put("c/runs/2")
+		}
+		for op, err := range failures {
+			if !errors.Is(err, object.ErrUnavailable) {
+				t.Errorf("%s is a link, %s: expected an outage, found %v", moved, op, err)
+			}
+		}
+
+		if _, err := store.Head(ctx, "d/1"); !errors.Is(err, object.ErrNotFound) {
+			t.Errorf("%s is a link: expected an object beside it to be missing, found %v", moved, err)
+		}
+		if err := errors.Join(put("d/1"), list("d/")); err != nil {
+			t.Errorf("%s is a link: expected the folder beside it to work, found %v", moved, err)
+		}
+	}
+}
+
 func TestAListingFollowsNoLinkInACircle(t *testing.T) {
 	for name, links := range map[string]map[string]string{
 		"to the store":    {"latest": ".", "current": "."},
