@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -214,7 +215,28 @@ func newestReadable(ctx context.Context, store object.Store, cluster string) (*f
 	return nil, nil
 }
 
-func readState(ctx context.Context, store object.Store, key string) (*State, error) {
+// readIntact holds one of the state's objects against the store's checksum, if that has one. Its JSON stays valid with most
+// flipped bits. A copier may replace it between two requests, so it is damaged only if it reads the same again.
+func readIntact(ctx context.Context, store object.Store, key string) ([]byte, error) {
+	var doubted []byte
+	for {
+		body, err := readWhole(ctx, store, key)
+		if err != nil {
+			return nil, err
+		}
+		if doubted != nil && bytes.Equal(body, doubted) {
+			return nil, fmt.Errorf("%s: expected the checksum that the store has of it, found %08x: %w", key, object.CRC32C(body), format.ErrCorrupt)
+		}
+
+		info, err := store.Head(ctx, key)
+		if err != nil || !info.HasCRC || info.CRC32C == object.CRC32C(body) {
+			return body, err
+		}
+		doubted = body
+	}
+}
+
+func readWhole(ctx context.Context, store object.Store, key string) ([]byte, error) {
 	var body []byte
 	for size := stateBytes; len(body) == cap(body) && size <= stateBytesMax; size *= 4 {
 		body = make([]byte, size)
@@ -229,9 +251,17 @@ func readState(ctx context.Context, store object.Store, key string) (*State, err
 		}
 		body = body[:n]
 	}
+	return body, nil
+}
+
+func readState(ctx context.Context, store object.Store, key string) (*State, error) {
+	body, err := readIntact(ctx, store, key)
+	if err != nil {
+		return nil, err
+	}
 
 	state := &State{}
-	err := json.Unmarshal(body, state)
+	err = json.Unmarshal(body, state)
 	switch {
 	case state.V > stateVersion:
 		return nil, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", key, state.V, stateVersion, format.ErrVersion)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -42,6 +43,24 @@ func TestStateFormat(t *testing.T) {
 	for text, want := range map[string]error{`{"v":2}`: format.ErrVersion, `{"v":1,`: format.ErrCorrupt, `{}`: format.ErrCorrupt} {
 		if _, err := ReadState(t.Context(), storeWithState(t, text), cluster); !errors.Is(err, want) {
 			t.Errorf("%s: expected %v, found %v", text, want, err)
+		}
+	}
+}
+
+func TestAFlippedBitInEitherObjectLeavesTheState(t *testing.T) {
+	want, err := ReadState(t.Context(), storeWithState(t, stateV1), cluster)
+	must(t, err)
+	want = &State{Points: want.Points}
+
+	store := memory.New(memory.Options{})
+	must(t, writeState(t.Context(), store, cluster, want))
+
+	for _, key := range stateKeys(cluster) {
+		for at := int64(0); store.Corrupt(key, at); at++ {
+			if found, err := ReadState(t.Context(), store, cluster); err != nil || !reflect.DeepEqual(found, want) {
+				t.Fatalf("byte %d of %s: expected %+v, found %+v and %v", at, key, want, found, err)
+			}
+			store.Corrupt(key, at)
 		}
 	}
 }
