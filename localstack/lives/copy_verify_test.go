@@ -256,6 +256,10 @@ func TestVerifyMendsTheMarker(t *testing.T) {
 		s.to.take(format.MarkerKey)
 		mend(s.to.Store)
 		mend(torn{s.to.Store, map[string]bool{format.MarkerKey: true}})
+
+		// It is still valid JSON with another last character of its id.
+		s.to.Corrupt(format.MarkerKey, int64(len(whole)-len("x\"}\n")))
+		mend(s.to.Store)
 	})
 }
 

@@ -108,6 +108,32 @@ func TestVerifyMendsTheDeletionsOfAnEarlierVersion(t *testing.T) {
 	})
 }
 
+// Only a list's header names its files. A restore that goes back to its version finds damage behind that, and reports a gap.
+func TestVerifyMendsTheManifestListOfAnEarlierVersion(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.change(s.deleteARow(), "d", 2)
+		s.must(s.round(restore.CopyOptions{}))
+
+		lists := tableKeys(s.to, "-list.avro")
+		if len(lists) < 3 {
+			s.failf("expected earlier versions, found %v", lists)
+		}
+
+		for _, key := range lists {
+			whole := s.to.read(key)
+			rotten, short := s.duplicate(s.to), s.duplicate(s.to)
+			rotten.Corrupt(key, int64(len(whole)-1))
+			short.write(key, whole[:len(whole)-1])
+
+			for _, harmed := range []*bucket{rotten, short} {
+				if found, _ := s.verify(s.bucket.Store, harmed.Store); found != (verified{Repaired: 1}) || !slices.Equal(harmed.read(key), whole) {
+					s.failf("expected --verify to mend %s, found %+v", key, found)
+				}
+			}
+		}
+	})
+}
+
 // A broker of 0.3.0 deletes them, so that happens during an upgrade.
 func TestDeletionsThatTheSourceLacksFailNoCheck(t *testing.T) {
 	inScene(t, func(s scene) {
