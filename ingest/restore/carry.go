@@ -121,15 +121,20 @@ func carry(ctx context.Context, p *Plan, o Options, quiet *time.Duration) error 
 	return p.takeOver(ctx, &o, made, former)
 }
 
-// mark puts the bucket's marker back if it is gone: brokers do not start without it.
+// mark puts the bucket's marker back if it is gone or has another id: brokers do not start without it.
 func (p *Plan) mark(ctx context.Context, o *Options) error {
-	if !p.unmarked {
-		return nil
-	}
 	id, err := metadata.CutStoreMark(cutRows(p.Cut))
 	if err != nil {
 		return err
 	}
+
+	if !p.unmarked {
+		found, err := marker.Read(ctx, o.Store)
+		if err != nil || id == "" || id == found.ID {
+			return err
+		}
+	}
+
 	o.Say("%s is written again", format.MarkerKey)
 	return marker.Write(ctx, o.Store, format.Marker{Cluster: p.Cluster, ID: cmp.Or(id, rand.Text())})
 }

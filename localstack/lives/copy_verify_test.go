@@ -388,3 +388,17 @@ func TestACheckpointUnderAnothersNumberIsMended(t *testing.T) {
 		}
 	})
 }
+
+func TestAPromotionMendsTheMarkersID(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		whole := s.to.read(format.MarkerKey)
+		s.to.Corrupt(format.MarkerKey, int64(len(whole)-len("x\"}\n")))
+		s.stop()
+
+		s.promote(s.to)
+		if found := s.to.read(format.MarkerKey); !slices.Equal(found, whole) {
+			s.failf("expected the marker %s, found %s", whole, found)
+		}
+	})
+}
