@@ -105,13 +105,14 @@ func (l *life) createWith(name string, config map[string]string) {
 	_, err := metadata.CreateTopic(l.ctx, l.broker.etcd, row)
 	l.must(err)
 	l.history.topics = append(l.history.topics, t)
+	l.forgetOffsets(name) // A restore can bring back those of a deleted namesake.
 	l.reconcile()
 }
 
 // deleteTopic deletes one. Its producers often create it again at once.
 func (l *life) deleteTopic() {
-	topics, coordinator := l.history.topicsAt(time.Now()), l.coordinator(0)
-	if len(topics) == 0 || coordinator == nil {
+	topics := l.history.topicsAt(time.Now())
+	if len(topics) == 0 || l.coordinator(0) == nil {
 		return
 	}
 	t := pick(l, topics)
@@ -119,21 +120,32 @@ func (l *life) deleteTopic() {
 	_, _, err := metadata.DeleteTopic(l.ctx, l.broker.etcd, t.name, t.id)
 	l.must(err)
 	t.deleted = time.Now()
-	slot := coordinator.Slot(0)
-	forget := &partition.CoordinatorWrite{After: slot.Number}
-	for key, value := range slot.All() {
-		if at, ok := group.ReadPosition(key, value); ok && at.Topic == t.name {
-			forget.Records = append(forget.Records, partition.CoordinatorRecord{Key: key})
-		}
-	}
-	if len(forget.Records) > 0 {
-		coordinator.do(forget)
-	}
+	l.forgetOffsets(t.name)
 	l.reconcile()
 	if len(topics) == 1 || l.chance(0.6) {
 		l.sleep(time.Millisecond)
 		l.create(t.name)
 		l.produceTo(l.history.topics[len(l.history.topics)-1].partitions[0])
+	}
+}
+
+// forgetOffsets does what a coordinator does with the offsets of a deleted topic.
+func (l *life) forgetOffsets(name string) {
+	coordinator := l.coordinator(0)
+	if coordinator == nil {
+		return
+	}
+
+	slot := coordinator.Slot(0)
+	forget := &partition.CoordinatorWrite{After: slot.Number}
+	for key, value := range slot.All() {
+		if at, ok := group.ReadPosition(key, value); ok && at.Topic == name {
+			forget.Records = append(forget.Records, partition.CoordinatorRecord{Key: key})
+		}
+	}
+
+	if len(forget.Records) > 0 {
+		coordinator.do(forget)
 	}
 }
 
