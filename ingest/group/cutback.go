@@ -131,3 +131,38 @@ func Mentions(key string, value []byte) (Mention, bool) {
 	}
 	return Mention{}, false
 }
+
+// DismissConsumers returns the change of a coordinator slot that removes the members of its consumer groups. It is
+// for a cluster that begins without some of their work. A member that stayed would keep its position, and its next
+// commit would pass over that work. One that must join again goes back to its group's offsets.
+//
+// Records that cannot be read stay as they are.
+func DismissConsumers(records iter.Seq2[string, []byte]) []Record {
+	var out []Record
+	var dismissed string // A classic group's record comes before those of its members.
+
+	for at, value := range records {
+		k, err := parseKey(at)
+		if err != nil {
+			continue
+		}
+
+		switch k.kind {
+		case kindClassic:
+			g, err := parseClassic(value)
+			if err != nil || g.state == stateEmpty || g.protocolType != consumerProtocolType {
+				continue
+			}
+			// The coordinator ends this rebalance when it loads the group. So offsets expire counting from then.
+			g.state, dismissed = statePreparing, k.group
+			out = append(out, Record{Key: at, Value: classicValue(g)})
+		case kindClassicMember:
+			if k.group == dismissed {
+				out = append(out, Record{Key: at})
+			}
+		case kindConsumerMember, kindConsumerTarget, kindConsumerHas:
+			out = append(out, Record{Key: at})
+		}
+	}
+	return out
+}

@@ -198,7 +198,8 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 			if slot >= journal.FirstTransactions {
 				return restored(records)
 			}
-			return changes(group.Settle(records, func(producer int64, number uint64) bool { return h.whole(name{producer, number}) }))
+			settled := group.Settle(records, func(producer int64, number uint64) bool { return h.whole(name{producer, number}) })
+			return changes(append(settled, group.DismissConsumers(records)...))
 		})
 	}
 	return nil
