@@ -66,3 +66,13 @@ func TestTopicRowsAgree(t *testing.T) {
 		t.Errorf("expected nothing, found %+v", r)
 	}
 }
+
+// A checkpoint of release 0.3.0 has no list of deletions.
+func TestACheckpointKnowsATopicByTheRowOfItsDeletion(t *testing.T) {
+	topic := sampleTopic()
+
+	ids, err := CutTopicIDs([]Row{{Key: deletedKey(topic.ID), Value: encodeTopic(topic)}})
+	if err != nil || !slices.Equal(ids, []TopicID{topic.ID}) {
+		t.Fatalf("expected the id %v, found %v: %v", topic.ID, ids, err)
+	}
+}

@@ -158,6 +158,44 @@ func TestThinningLeavesEachDeletedTopicInACheckpoint(t *testing.T) {
 	})
 }
 
+// All checkpoints with the topic are thinned out in one sweep, and the source has none of them any more.
+func TestThinningAfterAPauseLeavesADeletedTopicInTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		running := s.copier(restore.CopyOptions{Keep: 24 * time.Hour})
+		pass := func(steps int, each time.Duration) {
+			for range steps {
+				s.sleep(each)
+				s.checkpoint()
+				_, err := running.Round(s.ctx)
+				s.must(err)
+			}
+		}
+
+		pass(2, 2*time.Minute)
+		s.createWith("brief", nil)
+		all := s.history.partitions()
+		brief := all[len(all)-1].topic
+		pass(5, 2*time.Minute)
+
+		_, _, err := metadata.DeleteTopic(s.ctx, s.broker.etcd, brief.name, brief.id)
+		s.must(err)
+		pass(3, 2*time.Minute)
+
+		expired := keysIn(s.bucket, "cuts/")
+		for _, key := range expired[:len(expired)-1] {
+			s.bucket.take(key)
+		}
+		pass(1, 20*time.Hour)
+
+		if found, _, err := replay.FindDeleted(s.ctx, s.to.Store, brief.name); err != nil || found.ID != brief.id {
+			t.Errorf("expected %v in the copy, found %v", brief, err)
+		}
+		if thinned := without(expired, s.to.Keys()); len(thinned) < len(expired)/2 {
+			t.Errorf("expected most of %d checkpoints to be thinned out, found %d", len(expired), len(thinned))
+		}
+	})
+}
+
 func TestACopyIsDatedByTheSource(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()
