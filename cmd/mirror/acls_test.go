@@ -182,9 +182,10 @@ func TestAnACLForARangeOfAddressesHoldsUpTheCutOver(t *testing.T) {
 		host    string
 		refused bool
 	}{
-		"a range in Kafka 4.4":           {33, "10.0.0.0/8", true},
-		"an address in Kafka 4.4":        {33, "10.0.0.1", false},
-		"a range that Kafka 4.3 ignores": {30, "10.0.0.0/8", false},
+		"a range in Kafka 4.4":              {33, "10.0.0.0/8", true},
+		"a range at the first level for it": {32, "10.0.0.0/8", true},
+		"an address in Kafka 4.4":           {33, "10.0.0.1", false},
+		"a range that Kafka 4.3 ignores":    {30, "10.0.0.0/8", false},
 	} {
 		var fake *kfake.Cluster
 		source := faked(t, "source", kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response {

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -66,6 +68,25 @@ func TestTheBacklogOfAShareGroupIsChecked(t *testing.T) {
 	}
 }
 
+func TestAShareGroupWhoseOffsetsAreRefusedDoesNotPassForChecked(t *testing.T) {
+	listed := func(kmsg.Request) kmsg.Response {
+		return &kmsg.ListGroupsResponse{Groups: []kmsg.ListGroupsResponseGroup{{Group: "g", ProtocolType: "share"}}}
+	}
+	source := faked(t, "source", kmsg.ListGroups, listed, func(c *kfake.Cluster) {
+		c.ControlKey(kmsg.DescribeShareGroupOffsets.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
+			resp.Groups = []kmsg.DescribeShareGroupOffsetsResponseGroup{{GroupID: "g", ErrorCode: kerr.GroupAuthorizationFailed.Code}}
+			return resp, nil, true
+		})
+	})
+
+	s := &survey{}
+	newTestMirror(t, source, source, "t", "g").checkRetention(t.Context(), s, nil)
+	if found := s.first(); len(found) != 1 || !errors.Is(found[0], kerr.GroupAuthorizationFailed) {
+		t.Errorf("expected the source's refusal, found %v", found)
+	}
+}
+
 // The target's store is slow: it finds no more than a hundred offsets within a request's deadline.
 func TestExpiredRecordsAreLookedUpInRequestsThatASlowStoreCanServe(t *testing.T) {
 	const partitions, allExpired, end = 250, 7, 1000
@@ -114,6 +135,7 @@ func TestUnreadRecordsWithoutATimestampMayGoWithExpiredOnes(t *testing.T) {
 		"old":     {old, old, undated, young},
 		"young":   {young, old, undated, young},
 		"undated": {undated, undated, undated, young},
+		"ahead":   {old, old, young.Add(30 * time.Minute), undated},
 	} {
 		// The source keeps everything, as Kafka does in a segment with a young record.
 		created, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, topic)
