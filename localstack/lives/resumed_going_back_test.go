@@ -3,6 +3,8 @@ package lives
 import (
 	"context"
 	"fmt"
+	"regexp"
+	"slices"
 	"testing"
 	"time"
 
@@ -56,4 +58,25 @@ func TestGoingBackThatWasCutOffNoticesARestoreToBeforeThePromotion(t *testing.T)
 			})
 		})
 	}
+}
+
+// Its handover does not say what was compared, and too much is deleted to compare again.
+func TestGoingBackGoesOnWhereRelease030WasCutOff(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+		s.bucket.take(format.CutKey(clusterID, 1))
+
+		cutOff := s.goingBack()
+		cutOff.To = keepingCheckpoints{Store: s.bucket.Store}
+		_, _, err := restore.Rejoin(s.ctx, cutOff, false)
+		s.expect(err, object.ErrDenied, "")
+
+		compared := regexp.MustCompile(`,"compared":\d+`)
+		keys := s.bucket.Keys()
+		handover := keys[slices.IndexFunc(keys, func(key string) bool { return compared.Match(s.bucket.read(key)) })]
+		s.bucket.write(handover, compared.ReplaceAll(s.bucket.read(handover), nil))
+
+		_, _, err = restore.Rejoin(s.ctx, s.goingBack(), false)
+		s.must(err)
+	})
 }
