@@ -135,11 +135,14 @@ func (p *pair) hasExpired(timestamp int64) bool {
 	return timestamp >= 0 && timestamp < time.Now().UnixMilli()-p.retentionMillis
 }
 
-// followsExpired tells whether the copy has records with a timestamp before next, and all of them have expired.
+// followsExpired tells whether the copy has records with a timestamp before next, and the last of them has expired.
 // A batch without one is as old as the newest beside it in the store, so it may go with those.
 func (c *cluster) followsExpired(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) (bool, error) {
 	if first.Offset <= next {
-		return false, nil
+		// Compaction may remove the young ones, so an expired one before them counts too.
+		if expired, err := c.nearestHasExpired(ctx, p, first.Offset, next); expired || err != nil || !p.compacted {
+			return expired, err
+		}
 	}
 
 	resp, err := firstKeptRequest([]*pair{p}, p.retentionMillis).RequestWith(ctx, c.raw) // It asks for the time 0.
@@ -147,7 +150,26 @@ func (c *cluster) followsExpired(ctx context.Context, p *pair, next int64, first
 		return false, err
 	}
 	oldest, err := p.listedIn(resp)
-	return oldest.Offset < next, err
+	return oldest.Offset < min(next, first.Offset), err
+}
+
+// nearestHasExpired is followsExpired behind a young record that is not sure to stay. If the batch at next
+// has no timestamp, it reads the copy from that record on, for the last batch that has one.
+func (c *cluster) nearestHasExpired(ctx context.Context, p *pair, young, next int64) (expired bool, _ error) {
+	unread := cursor{c, read{log: &p.to, offset: next}, p.to.end}
+	b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
+	if b == nil || b.MaxTimestamp() >= 0 {
+		return false, err
+	}
+
+	before := cursor{c, read{log: &p.to, offset: young}, next}
+	_, err = before.find(ctx, func(b batch.Batch) bool {
+		if !b.IsControl() && b.MaxTimestamp() >= 0 {
+			expired = p.hasExpired(b.MaxTimestamp())
+		}
+		return false
+	})
+	return expired, err
 }
 
 // findExpired returns the offsets of expired records in the first batch that has any, unless retention stops before it.
