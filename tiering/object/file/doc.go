@@ -28,6 +28,9 @@
 // a crash the name has the whole old object, or the whole new one. What is
 // left in .uploads is removed when the store is opened, once it is a day old.
 //
+// A folder that is a symbolic link has an .uploads of its own, since it may be on
+// another disk. Each Put there removes what is a day old.
+//
 // A Delete leaves empty folders; they cost nothing, and removing one could race
 // with a Put into it.
 package file

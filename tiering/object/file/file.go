@@ -68,7 +68,7 @@ func Open(dir string) (*Store, error) {
 		}
 	}
 	s.durable[dir] = true
-	return s, s.removeStale()
+	return s, removeStale(filepath.Join(dir, uploads))
 }
 
 // OpenExisting uses a directory that exists. Opening writes nothing, so read access is enough.
@@ -88,15 +88,19 @@ func OpenExisting(dir string) (*Store, error) {
 // checkMounted fails if the directory is no longer the one that was opened, or a link on the way to a path
 // leads nowhere. Its objects are not missing then.
 func (s *Store) checkMounted(op, key, path string) error {
-	if link := brokenLinkTo(path); link != "" {
-		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("the link %s leads nowhere: check that its disk is mounted, or remove it", link))
-	}
-	if !s.hasUploads {
-		return nil
+	if err := checkLinks(op, key, path); err != nil || !s.hasUploads {
+		return err
 	}
 
 	if _, err := os.Stat(filepath.Join(s.dir, uploads)); err != nil {
 		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("%s is not as it was opened: check that its disk is mounted: %s", s.dir, err.Error()))
+	}
+	return nil
+}
+
+func checkLinks(op, key, path string) error {
+	if link := brokenLinkTo(path); link != "" {
+		return object.NewError(op, key, object.ErrUnavailable, fmt.Errorf("the link %s leads nowhere: check that its disk is mounted, or remove it", link))
 	}
 	return nil
 }
@@ -116,14 +120,36 @@ func brokenLinkTo(path string) string {
 	return ""
 }
 
-func (s *Store) removeStale() error {
-	left, err := os.ReadDir(filepath.Join(s.dir, uploads))
+// beginUpload creates the file that is to get a name. Rename and link do not cross disks,
+// so it lies behind the last symbolic link on the way to that name.
+func (s *Store) beginUpload(name string) (*os.File, error) {
+	top := filepath.Dir(name)
+	for ; top != s.dir; top = filepath.Dir(top) {
+		if info, err := os.Lstat(top); err == nil && info.Mode()&fs.ModeSymlink != 0 {
+			break
+		}
+	}
+
+	folder := filepath.Join(top, uploads)
+	if top != s.dir {
+		if err := s.makeSubfolder(folder); err != nil {
+			return nil, err
+		}
+		if err := removeStale(folder); err != nil {
+			return nil, err
+		}
+	}
+	return os.CreateTemp(folder, "put-*")
+}
+
+func removeStale(folder string) error {
+	left, err := os.ReadDir(folder)
 	if err != nil {
 		return fmt.Errorf("object directory: %w", err)
 	}
 	for _, e := range left {
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
-			if err := os.Remove(filepath.Join(s.dir, uploads, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := os.Remove(filepath.Join(folder, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("object directory: stale upload: %w", err)
 			}
 		}
@@ -145,8 +171,11 @@ func (s *Store) Put(ctx context.Context, key string, body object.Body, o object.
 			return object.NewError("put", key, object.ErrExists, nil)
 		}
 	}
-	f, err := os.CreateTemp(filepath.Join(s.dir, uploads), "put-*")
+	f, err := s.beginUpload(name)
 	if err != nil {
+		if away := checkLinks("put", key, name); away != nil {
+			return away
+		}
 		return object.NewError("put", key, kind(err, object.ErrNoBucket), err)
 	}
 	defer func() {

@@ -5,7 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"thermocline/tiering/object"
 )
@@ -109,6 +111,46 @@ func TestAListingFollowsNoLinkInACircle(t *testing.T) {
 		})
 		if err != nil || len(keys) != 1 || keys[0] != "c/runs/1" {
 			t.Errorf("a link %s: expected only c/runs/1, found %v and %v", name, keys, err)
+		}
+	}
+}
+
+// Neither rename nor link takes a file to another disk.
+func TestAnUploadBeginsBehindTheLinkThatItsObjectIsBehind(t *testing.T) {
+	for _, moved := range []string{"c", "c/runs"} {
+		dir, elsewhere := t.TempDir(), t.TempDir()
+		store, err := Open(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		link, left, long := filepath.Join(dir, moved), filepath.Join(elsewhere, uploads, "put-left"), time.Now().Add(-2*staleAfter)
+		err = errors.Join(
+			os.MkdirAll(filepath.Dir(link), folderMode), os.Symlink(elsewhere, link),
+			os.Mkdir(filepath.Dir(left), folderMode), os.WriteFile(left, nil, 0o600), os.Chtimes(left, long, long),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		store.sync = func(f *os.File) error {
+			if folder := filepath.Dir(f.Name()); filepath.Base(folder) == uploads && filepath.Dir(folder) != link {
+				return syscall.EXDEV
+			}
+			return nil
+		}
+		for _, ifAbsent := range []bool{true, false} {
+			o := object.PutOptions{CRC32C: object.CRC32C([]byte("x")), IfAbsent: ifAbsent}
+			if err := store.Put(t.Context(), "c/runs/1/a", strings.NewReader("x"), o); err != nil {
+				t.Errorf("%s is a link: %v", moved, err)
+			}
+
+			if _, err := os.Stat(left); err == nil {
+				t.Errorf("%s is a link: expected what a crash has left there to be removed", moved)
+			}
+			if err := os.RemoveAll(filepath.Dir(left)); err != nil {
+				t.Fatal(err)
+			}
 		}
 	}
 }
