@@ -72,20 +72,25 @@ func LastReplaced(ctx context.Context, store object.Store, cluster string) (last
 
 // ReadEnds decodes a record.
 func ReadEnds(ctx context.Context, store object.Store, key string, into any) error {
+	body, err := readIntact(ctx, store, key, readEndsBytes)
+	if err == nil && json.Unmarshal(body, into) != nil {
+		return fmt.Errorf("%s: expected JSON, found %.40q: %w", key, body, format.ErrCorrupt)
+	}
+	return err
+}
+
+func readEndsBytes(ctx context.Context, store object.Store, key string) ([]byte, error) {
 	info, err := store.Head(ctx, key)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := checkEndsSize(info.Size); err != nil {
-		return fmt.Errorf("%s: %w", key, err)
+		return nil, fmt.Errorf("%s: %w", key, err)
 	}
 
 	body := make([]byte, info.Size)
 	n, err := store.GetRange(ctx, key, 0, body)
-	if err == nil && json.Unmarshal(body[:n], into) != nil {
-		return fmt.Errorf("%s: expected JSON, found %.40q: %w", key, body[:n], format.ErrCorrupt)
-	}
-	return err
+	return body[:n], err
 }
 
 func checkEndsSize(size int64) error {

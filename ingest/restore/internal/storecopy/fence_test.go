@@ -296,3 +296,16 @@ func TestACopyThatIsAwayHoldsNobodyUp(t *testing.T) {
 		}
 	})
 }
+
+func TestAFlippedBitInAHandoverIsDamage(t *testing.T) {
+	store, key := memory.New(memory.Options{}), HandoverKey(cluster, "old")
+	must(t, WriteHandover(t.Context(), store, cluster, "old", &Handover{V: handoverVersion, Stage: Replaced, Token: 1234, Beyond: 3_000_000_000}))
+
+	for at := int64(0); store.Corrupt(key, at); at++ {
+		h, err := ReadHandover(t.Context(), store, cluster, "old")
+		if unreadable := (*UnreadableError)(nil); !errors.As(err, &unreadable) || !errors.Is(err, format.ErrCorrupt) {
+			t.Errorf("byte %d: expected damage, found %+v and %v", at, h, err)
+		}
+		store.Corrupt(key, at)
+	}
+}

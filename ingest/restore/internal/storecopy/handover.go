@@ -198,10 +198,8 @@ func ReadHandoverOfAny(ctx context.Context, store object.Store, cluster, owner s
 
 // ReadHandover returns what a store says to a life of a cluster, or nil. If that cannot be understood, the error is an UnreadableError.
 func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
-	const bytesMax = 4 << 10
-
-	key, body := HandoverKey(cluster, owner), make([]byte, bytesMax)
-	n, err := store.GetRange(ctx, key, 0, body)
+	key := HandoverKey(cluster, owner)
+	body, err := readIntact(ctx, store, key, readHandoverBytes)
 
 	var h *Handover
 	switch {
@@ -209,18 +207,26 @@ func ReadHandover(ctx context.Context, store object.Store, cluster, owner string
 		return nil, nil
 	case errors.Is(err, object.ErrRange):
 		err = damagedHandover(key, "an empty object")
-	case errors.Is(err, object.ErrCorrupt):
+	case errors.Is(err, object.ErrCorrupt), errors.Is(err, format.ErrCorrupt):
 		err = damagedHandover(key, err.Error())
 	case err != nil:
 		return nil, err
 	default:
-		h, err = parseHandover(key, body[:n])
+		h, err = parseHandover(key, body)
 	}
 
 	if err != nil {
 		return nil, cmp.Or(checkListed(ctx, store, key), err)
 	}
 	return h, nil
+}
+
+func readHandoverBytes(ctx context.Context, store object.Store, key string) ([]byte, error) {
+	const bytesMax = 4 << 10
+
+	body := make([]byte, bytesMax)
+	n, err := store.GetRange(ctx, key, 0, body)
+	return body[:n], err
 }
 
 func parseHandover(key string, body []byte) (*Handover, error) {

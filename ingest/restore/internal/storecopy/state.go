@@ -215,12 +215,12 @@ func newestReadable(ctx context.Context, store object.Store, cluster string) (*f
 	return nil, nil
 }
 
-// readIntact holds one of the state's objects against the store's checksum, if that has one. Its JSON stays valid with most
-// flipped bits. A copier may replace it between two requests, so it is damaged only if it reads the same again.
-func readIntact(ctx context.Context, store object.Store, key string) ([]byte, error) {
+// readIntact holds an object against the store's checksum, if that has one. JSON stays valid with most flipped bits.
+// The object may be replaced between two requests, so it is damaged only if it reads the same again.
+func readIntact(ctx context.Context, store object.Store, key string, read func(context.Context, object.Store, string) ([]byte, error)) ([]byte, error) {
 	var doubted []byte
 	for {
-		body, err := readWhole(ctx, store, key)
+		body, err := read(ctx, store, key)
 		if err != nil {
 			return nil, err
 		}
@@ -255,7 +255,7 @@ func readWhole(ctx context.Context, store object.Store, key string) ([]byte, err
 }
 
 func readState(ctx context.Context, store object.Store, key string) (*State, error) {
-	body, err := readIntact(ctx, store, key)
+	body, err := readIntact(ctx, store, key, readWhole)
 	if err != nil {
 		return nil, err
 	}
