@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"thermocline/tiering/format"
@@ -111,7 +112,7 @@ func readStep(ctx context.Context, store object.Store, number int) (Step, error)
 	switch {
 	case step.V > stepVersion:
 		return Step{}, fmt.Errorf("%s: version %d, this binary knows versions up to %d; upgrade it: %w", step.key(), step.V, stepVersion, format.ErrVersion)
-	case err != nil || step.V < 1 || step.State == "":
+	case err != nil || step.V < 1 || !slices.Contains([]State{Filling, Arrived, Paused, Reopened, Left}, step.State):
 		return Step{}, damagedStep(step, fmt.Errorf("expected JSON with a version and a state, found %.40q: %w", body[:n], format.ErrCorrupt))
 	}
 	return step, nil

@@ -35,7 +35,7 @@ func TestAStoreIsOutdatedOnceTheClusterHasLeftIt(t *testing.T) {
 }
 
 func TestADamagedStepNamesItsRemedy(t *testing.T) {
-	for _, content := range []string{"", `{"v":1,"sta`} {
+	for _, content := range []string{"", `{"v":1,"sta`, `{"v":1,"state":"fillinf"}`} {
 		store := memory.New(memory.Options{})
 		err := store.Put(t.Context(), Step{Number: 1}.key(), strings.NewReader(content), object.PutOptions{CRC32C: object.CRC32C([]byte(content))})
 		if err != nil {
