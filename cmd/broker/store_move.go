@@ -39,10 +39,13 @@ func checkUnproved(ctx context.Context, b *Broker, sameURL bool) error {
 	at := marker.FollowerOf(store).Position()
 	arrived := at != nil && at.Arrived
 	if sameURL && !arrived {
-		return nil
+		return checkNotReplacedSite(ctx, store, b.view.Cluster().Info)
 	}
 
 	copied, err := restore.CheckOwnStore(ctx, store, b.view)
+	if err == nil && copied == nil {
+		b.marker.NoteNoCopy()
+	}
 	if err == nil && (!sameURL || copied != nil) {
 		err = checkCurrent(ctx, store, b.view)
 	}
@@ -54,6 +57,27 @@ func checkUnproved(ctx context.Context, b *Broker, sameURL bool) error {
 		return fmt.Errorf("store.next.url is used, since a move has ended there; if that was an earlier move, remove the setting: %w", err)
 	}
 	return err
+}
+
+// checkNotReplacedSite is for a URL that has proved itself. Its name or mount may lead to the other site's store by now.
+// A later cluster's store passes: the fence and the controller must read it to close this one.
+func checkNotReplacedSite(ctx context.Context, store object.Store, own metadata.ClusterInfo) error {
+	if own.Restored.Cut == 0 {
+		return nil
+	}
+
+	cuts, err := archive.Cuts(ctx, store, own.ID)
+	if err != nil || len(cuts) == 0 {
+		return err
+	}
+	if cuts[0].Number >= own.Restored.Cut {
+		if replaced, err := archive.IsPredecessorsStore(ctx, store, own); !replaced {
+			return err
+		}
+	}
+
+	return fmt.Errorf("%s has no checkpoint of this cluster, only those of a site that it has replaced: "+
+		"see that store.url leads to the store that was promoted or restored: %w", store, marker.ErrOtherStore)
 }
 
 // checkAllChanged lets a broker use a copy only if the others have changed to it too. Otherwise its
@@ -77,7 +101,7 @@ func checkAllChanged(store object.Store, copied *format.Cut, cluster *metadata.C
 		// A broker of 0.3.0 does not tell whether it has kept its URL.
 		ranThen := slices.ContainsFunc(brokersThen, func(then *metadata.Broker) bool { return then.ID == other.ID && then.Epoch == other.Epoch })
 		if other.Alive && (other.KeptStoreURL || ranThen) {
-			return refuse(fmt.Sprintf("while broker %d runs with its former store.url", other.ID))
+			return refuse(fmt.Sprintf("while broker %d runs with its former store.url, or with one that is no copy", other.ID))
 		}
 
 		needsOther = needsOther || len(cluster.Replicas(other.Replica)) > 0

@@ -124,11 +124,14 @@ func (c *copiedCluster) copy() {
 
 // restart starts a stopped broker with its data, on either store.
 func (c *copiedCluster) restart(i int, store object.Store) *Broker {
-	config := brokerConfig(c.t, i+1, 3, "store.url", "file:///unused", "data.dir", c.brokers[i].cfg.DataDir)
 	if store == c.copied {
-		config.StoreURL = "file:///copy"
+		return c.restartAt(i, store, "file:///copy")
 	}
+	return c.restartAt(i, store, "file:///unused")
+}
 
+func (c *copiedCluster) restartAt(i int, store object.Store, url string) *Broker {
+	config := brokerConfig(c.t, i+1, 3, "store.url", url, "data.dir", c.brokers[i].cfg.DataDir)
 	b, err := Start(c.t.Context(), Options{Config: config, Metadata: c.meta, Uploads: store, Cold: store, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		c.t.Fatal(err)
@@ -195,4 +198,47 @@ func TestACopyServesOnceTheBrokersHaveChangedToIt(t *testing.T) {
 	until(t, first.marker.Doubt)
 	until(t, second.marker.Doubt)
 	until(t, c.restart(2, c.copied).marker.Doubt)
+}
+
+func TestAnotherNameOfTheStoreIsNoChangeToTheBackup(t *testing.T) {
+	t.Parallel()
+	c := newCopiedCluster(t)
+	c.stop()
+	c.copy()
+
+	mistaken := c.restart(0, c.copied)
+	awaitDoubt(t, mistaken, "until a second broker")
+
+	c.restartAt(1, c.live, "file:///renamed")
+	awaitDoubt(t, mistaken, "while broker 2 runs")
+}
+
+func TestAnUnchangedURLThatLeadsToTheReplacedSiteIsNotWrittenTo(t *testing.T) {
+	t.Parallel()
+	old := memory.New(memory.Options{})
+	first := lone(t, old)
+	second := lone(t, promotedCopy(t, old))
+	if err := startError(t, second); err != nil {
+		t.Fatalf("its own store: %v", err)
+	}
+
+	second.Uploads = old
+	refused(t, startError(t, second), "a site that it has replaced")
+
+	// The old site goes on to the number of the promotion's checkpoint.
+	b, err := Start(t.Context(), first)
+	if err != nil {
+		t.Fatal(err)
+	}
+	copied := b.view.Cuts().Newest
+	until(t, func() error {
+		if b.view.Cuts().Newest <= copied {
+			return errors.New("the old site has no later checkpoint")
+		}
+		return nil
+	})
+	if err := b.Close(); err != nil {
+		t.Fatal(err)
+	}
+	refused(t, startError(t, second), "a site that it has replaced")
 }

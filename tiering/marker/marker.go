@@ -47,6 +47,8 @@ type Marker struct {
 	doubt atomic.Pointer[error]
 	// resumed and sameURL are set by Resume.
 	resumed, sameURL bool
+	// noCopy is set by NoteNoCopy.
+	noCopy atomic.Bool
 	// hurried is set by Hurry.
 	hurried bool
 	// current is set by RequireAlways.
@@ -70,8 +72,11 @@ func (m *Marker) Resume(sameURL bool) { m.resumed, m.sameURL = true, sameURL }
 // Moved tells whether the broker has used its store under another URL before. This one may be a copy that lacks objects.
 func (m *Marker) Moved() bool { return m.resumed && !m.sameURL }
 
-// Kept tells whether the broker has used its store under this URL before.
-func (m *Marker) Kept() bool { return m.sameURL }
+// Kept tells whether the broker has not changed to a backup: it has used this URL before, or found no copy there.
+func (m *Marker) Kept() bool { return m.sameURL || m.noCopy.Load() }
+
+// NoteNoCopy records that the store has proved to be no backup. Any goroutine may call it.
+func (m *Marker) NoteNoCopy() { m.noCopy.Store(true) }
 
 // Hurry is called before Start where Responds has failed, so that a restart waits for the store once.
 func (m *Marker) Hurry() { m.hurried = true }
