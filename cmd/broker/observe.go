@@ -49,6 +49,7 @@ func exportOptions(v *settings.Values) survey.ExportOptions {
 // watchCopy begins to look at the store's copy. It returns nil without store.copy.url.
 func watchCopy(b *Broker) *restore.CopyWatcher {
 	w := restore.NewCopyWatcher(b.cfg.Get("store.copy.url"), b.view.Cluster().Info.ID)
+	w.OfLife(b.view.Cluster().Info.Owner)
 	b.work.Go(func() { w.Run(b.ctx) })
 	return w
 }

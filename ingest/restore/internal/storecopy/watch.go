@@ -27,14 +27,19 @@ type Sighting struct {
 	Failure string
 	// Age is the time since Point.AsOf, or without a point since the broker began to look.
 	Age time.Duration
+
+	// since is Point.AsOf, unless the point was seen before that: then the copier's clock is ahead.
+	since time.Time
 }
 
 // Watcher reads how far a copy is, for a broker that has read access to it. The copier cannot tell
 // the cluster, and a copier that has died could not either. Any goroutine may call Sighting.
 type Watcher struct {
 	url, cluster string
-	began        time.Time
-	last         atomic.Pointer[Sighting]
+	// owner is set by OfLife.
+	owner *string
+	began time.Time
+	last  atomic.Pointer[Sighting]
 }
 
 // NewWatcher returns nil if url is empty. The methods of nil do nothing.
@@ -46,6 +51,13 @@ func NewWatcher(url, cluster string) *Watcher {
 	w := &Watcher{url: url, cluster: cluster, began: time.Now()}
 	w.last.Store(&Sighting{URL: storeurl.Redact(url), Failure: "it has not been read yet"})
 	return w
+}
+
+// OfLife is called before Run. A copy of another life of the cluster then counts as none, however fresh it is.
+func (w *Watcher) OfLife(owner string) {
+	if w != nil {
+		w.owner = &owner
+	}
 }
 
 // Run looks at the copy until ctx ends. A copy that cannot be opened or read never stops a broker.
@@ -89,7 +101,18 @@ func (w *Watcher) look(ctx context.Context, store object.Store, seen *Sighting) 
 		return err
 	}
 
-	seen.Point = state.Newest()
+	newest := state.Newest()
+	if w.owner != nil && newest.Owner != *w.owner {
+		seen.Point = nil
+		return errors.New("its newest checkpoint is of another site, or from before a restore; give this cluster's store to its copier as --from")
+	}
+
+	if seen.Point == nil || !seen.Point.AsOf.Equal(newest.AsOf) {
+		if seen.since = time.Now(); newest.AsOf.Before(seen.since) {
+			seen.since = newest.AsOf
+		}
+	}
+	seen.Point = newest
 	return nil
 }
 
@@ -101,7 +124,7 @@ func (w *Watcher) Sighting() *Sighting {
 
 	seen, since := *w.last.Load(), w.began
 	if seen.Point != nil {
-		since = seen.Point.AsOf
+		since = seen.since
 	}
 	seen.Age = max(time.Since(since), 0)
 	return &seen

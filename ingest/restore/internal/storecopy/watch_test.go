@@ -17,6 +17,7 @@ func TestACopyAgesWhenItsCopierStops(t *testing.T) {
 		must(t, err)
 
 		w := NewWatcher("memory:"+name, cluster)
+		w.OfLife("")
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		go w.Run(ctx)
@@ -34,5 +35,14 @@ func TestACopyAgesWhenItsCopierStops(t *testing.T) {
 		must(t, writeState(t.Context(), store, cluster, &State{Points: []Point{{Checkpoint: 1, Shards: map[uint32]Reach{}, AsOf: time.Now()}}}))
 		expect(watchEvery, watchEvery, true)
 		expect(time.Hour, time.Hour+watchEvery, true)
+
+		// The copier's clock has jumped ahead before it stopped.
+		must(t, writeState(t.Context(), store, cluster, &State{Points: []Point{{Checkpoint: 2, Shards: map[uint32]Reach{}, AsOf: time.Now().Add(48 * time.Hour)}}}))
+		expect(watchEvery, 0, true)
+		expect(time.Hour, time.Hour, true)
+
+		// The copier follows another site.
+		must(t, writeState(t.Context(), store, cluster, &State{Points: []Point{{Checkpoint: 3, Owner: "other", Shards: map[uint32]Reach{}, AsOf: time.Now()}}}))
+		expect(watchEvery, 3*time.Hour+3*watchEvery, false)
 	})
 }
