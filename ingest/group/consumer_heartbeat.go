@@ -28,7 +28,7 @@ func (c *consumers) consumerHeartbeat(now int64, call *Call, r *kmsg.ConsumerGro
 		if r.MemberEpoch < 0 {
 			no = c.memberLeaves(now, call, r)
 		} else {
-			no = c.memberBeats(now, call, r)
+			no = c.afterBeat(now, r.Group, r.MemberID, r.MemberEpoch, c.memberBeats(now, call, r))
 		}
 	}
 	if no != nil {

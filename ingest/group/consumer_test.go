@@ -178,7 +178,7 @@ func TestMemberEpochs(t *testing.T) {
 	s.beat("m9", -1, "UNKNOWN_MEMBER_ID")
 	// Epoch 0 begins anew, with what it is to have.
 	s.beat("m1", 0, "3 a:0,1,2", joins("a"))
-	s.beat("x", 2, "GROUP_ID_NOT_FOUND", func(r *heartbeat) { r.Group = "none" })
+	s.beat("x", 2, "UNKNOWN_MEMBER_ID", func(r *heartbeat) { r.Group = "none" })
 	s.beat("x", -1, "GROUP_ID_NOT_FOUND", func(r *heartbeat) { r.Group = "none" })
 }
 

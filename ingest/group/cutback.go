@@ -132,12 +132,15 @@ func Mentions(key string, value []byte) (Mention, bool) {
 	return Mention{}, false
 }
 
-// DismissConsumers returns the change of a coordinator slot that removes the members of its consumer groups. It is
+// DismissConsumers returns the change of a coordinator slot that removes the members of its consumer and Streams groups. It is
 // for a cluster that begins without some of their work. A member that stayed would keep its position, and its next
 // commit would pass over that work. One that must join again goes back to its group's offsets.
+// The members of a share group have no positions, and stay.
 //
 // Records that cannot be read stay as they are.
 func DismissConsumers(records iter.Seq2[string, []byte]) []Record {
+	const streams = byte(streamsKind)
+
 	var out []Record
 	var dismissed string // A classic group's record comes before those of its members.
 
@@ -160,8 +163,16 @@ func DismissConsumers(records iter.Seq2[string, []byte]) []Record {
 			if k.group == dismissed {
 				out = append(out, Record{Key: at})
 			}
-		case kindConsumerMember, kindConsumerTarget, kindConsumerHas:
+		case kindConsumerMember, kindConsumerTarget, kindConsumerHas,
+			kindConsumerMember + streams, kindConsumerTarget + streams, kindConsumerHas + streams:
 			out = append(out, Record{Key: at})
+		case kindConsumerGroup + streams:
+			// A request to shut down ends with the last member. Otherwise it would stop all that join.
+			var g groupState
+			if new(consumers).loadConsumer(&g, k, value) == nil && g.consumer.streams.shutdownBy != "" {
+				g.consumer.streams.membersLeft(0)
+				out = append(out, g.consumer.groupRecord(k.group))
+			}
 		}
 	}
 	return out

@@ -29,7 +29,7 @@ func (c shares) heartbeat(now int64, call *Call, r *kmsg.ShareGroupHeartbeatRequ
 	case r.MemberEpoch == epochLeave:
 		refused = c.leave(now, r, resp)
 	default:
-		refused = c.beat(now, call, r, resp)
+		refused = c.afterBeat(now, r.GroupID, r.MemberID, r.MemberEpoch, c.beat(now, call, r, resp))
 	}
 
 	if refused != nil {

@@ -47,7 +47,7 @@ func TestAShareGroupsLife(t *testing.T) {
 		r.code("delete offsets", get[*kmsg.DeleteShareGroupOffsetsResponse](r, r.send(&kmsg.DeleteShareGroupOffsetsRequest{GroupID: name})).ErrorCode, del)
 		r.code("alter offsets", get[*kmsg.AlterShareGroupOffsetsResponse](r, r.send(&kmsg.AlterShareGroupOffsetsRequest{GroupID: name})).ErrorCode, alter)
 	}
-	r.share(shareReq("s", "m1", 1), kerr.GroupIDNotFound)
+	r.share(shareReq("s", "m1", 1), kerr.UnknownMemberID)
 	r.share(shareReq("s", "m1", 0), kerr.InvalidRequest)
 	offsets("s", nil, kerr.GroupIDNotFound)
 	r.reload()

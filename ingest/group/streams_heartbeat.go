@@ -46,6 +46,7 @@ func (c streams) heartbeat(now int64, call *Call, r *kmsg.StreamsGroupHeartbeatR
 		resp, refused = c.leave(now, r)
 	default:
 		resp, refused = c.beat(now, call, r)
+		refused = c.afterBeat(now, r.Group, r.MemberID, r.MemberEpoch, refused)
 	}
 
 	if refused != nil {

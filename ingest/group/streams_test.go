@@ -92,7 +92,7 @@ func taskNames(list []kmsg.TaskIDs) (names []string) {
 func TestAStreamsGroupsLife(t *testing.T) {
 	r := newRig(t)
 	r.setTopics(topicsOf())
-	r.streams(streamsReq("g", "m1", 1), kerr.GroupIDNotFound)
+	r.streams(streamsReq("g", "m1", 1), kerr.UnknownMemberID)
 	epoch := r.streams(streamsReq("g", "m1", 0), nil, statusAssignmentDelayed, int8(topology.MissingSourceTopics)).MemberEpoch
 	r.streamsState("g", "NotReady")
 
