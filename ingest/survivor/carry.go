@@ -43,6 +43,7 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 	if !p.Proven() {
 		p.endTransactions()
 		p.lowerOffsets()
+		p.dismissConsumers()
 		p.warnOfOffsets(ctx)
 		if err := p.planGaps(); err != nil {
 			return err

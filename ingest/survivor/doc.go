@@ -26,6 +26,7 @@
 // aborted. Unlike after a restore, a transaction may have lost a part and keep the others.
 //
 // Offsets that groups of the rebuilt shards had committed beyond a partition's end are set to that end.
+// Their consumers must join again, and so go back to those offsets.
 //
 // Moves are brought in line by their intents in the bucket (package move):
 // a source that may have lost its decision

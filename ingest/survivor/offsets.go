@@ -2,8 +2,11 @@ package survivor
 
 import (
 	"context"
+	"iter"
 	"slices"
 
+	"thermocline/ingest/group"
+	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -18,6 +21,19 @@ func (p *Plan) lowerOffsets() {
 	}
 	for _, o := range restore.CutBack(states, p.ends()) {
 		p.o.Say("group %s resumes at offset %d of %s/%d: it had committed %d, which is lost", o.Group, o.To, o.Topic, o.Partition, o.From)
+	}
+}
+
+// dismissConsumers has running consumers go back to their groups' offsets. That includes the shards with a proof,
+// whose offsets lowerOffsets may have changed.
+func (p *Plan) dismissConsumers() {
+	for _, s := range p.Shards {
+		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+			if slot >= journal.FirstTransactions {
+				return nil
+			}
+			return changes(group.DismissConsumers(records))
+		})
 	}
 }
 

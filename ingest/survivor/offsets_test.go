@@ -90,3 +90,30 @@ func TestRecoveryWithALossStoresASnapshot(t *testing.T) {
 		})
 	}
 }
+
+// A consumer that still runs is ahead of its group's offsets after a loss, and only then.
+func TestConsumersJoinAgainAfterALoss(t *testing.T) {
+	for _, proven := range []bool{false, true} {
+		groups := group.New(group.OptionsOf(nil), twoPartitions{})
+		groups.Loaded(1)
+		groups.Handle(1, group.Call{Reply: func(kmsg.Response) {}, Request: &kmsg.ConsumerGroupHeartbeatRequest{
+			Version: 1, Group: "g", MemberID: "the member", RebalanceTimeoutMillis: 60_000,
+			SubscribedTopicNames: []string{}, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+		}})
+
+		r := newRuin(t)
+		r.with(func(o Options) { r.append(o, stateOf(t, 1, made), written(0, groups.Writes())) })
+		if proven {
+			r.record(lastTerm, true, 1, 2, 3)
+		}
+		r.must(r.recover(true, func(*Plan) {}))
+
+		stays := false
+		for key := range r.replayed().Slot(0).All() {
+			stays = stays || strings.HasSuffix(key, "the member")
+		}
+		if stays != proven {
+			t.Errorf("proven %v: the member stays: %v", proven, stays)
+		}
+	}
+}
