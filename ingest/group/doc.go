@@ -76,7 +76,8 @@
 //
 //   - A heartbeat with an epoch to a group that is missing, or no consumer group any more, is
 //     UNKNOWN_MEMBER_ID, so that the member joins again; Kafka says
-//     GROUP_ID_NOT_FOUND. The same holds for a missing share or Streams group.
+//     GROUP_ID_NOT_FOUND. The same holds for a missing share or Streams group, and for a
+//     member's commit to a missing group.
 //   - A member whose heartbeat was UNKNOWN_MEMBER_ID cannot commit without an epoch until it
 //     has joined again (strays.go). Kafka takes that commit if the group is empty.
 //   - A static member that names no id is UNKNOWN_MEMBER_ID, so that it joins again;

@@ -246,6 +246,8 @@ func (c *offsets) checkCommit(now int64, r *kmsg.OffsetCommitRequest) (commitChe
 		return nil, kerr.UnknownMemberID
 	case g == nil && r.Generation < 0:
 		return nil, nil
+	case g == nil && r.Version >= 9 && r.MemberID != "": // as in afterBeat
+		return nil, kerr.UnknownMemberID
 	case g == nil && r.Version >= 9:
 		return nil, kerr.GroupIDNotFound
 	case g == nil:

@@ -27,7 +27,8 @@ func TestSimpleGroups(t *testing.T) {
 		t.Fatalf("fetched %d", got)
 	}
 	r.commit("g", "someone", 3, "a", 5, kerr.UnknownMemberID)
-	r.commit("h", "someone", 3, "a", 5, kerr.GroupIDNotFound)
+	r.commit("h", "someone", 3, "a", 5, kerr.UnknownMemberID)
+	r.commit("h", "", 3, "a", 5, kerr.GroupIDNotFound)
 	old := commitReq("h", "someone", 3, "a", 0, 5)
 	old.Version = 8
 	r.code("version 8", get[*kmsg.OffsetCommitResponse](r, r.send(old)).Topics[0].Partitions[0].ErrorCode, kerr.IllegalGeneration)
