@@ -19,6 +19,7 @@ import (
 
 // shareRules are the differences that may be: by reason, then by case and label, what we respond.
 var shareRules = map[string]map[string]string{
+	"a member whose group is missing, as after a restore, is told to join again, not to give up": {"heartbeats: heartbeat for a group that is not there": "error 25"},
 	"Kafka describes what it stored with the last acknowledgement, before that moved the start offset": {
 		"lag: offsets while ten are acquired":             "@/0 start 0 lag 20",
 		"lag: offsets after 0-1 [1]":                      "@/0 start 2 lag 15",

@@ -11,6 +11,7 @@ import (
 
 // streamsRules are the differences that may be, in the form of shareRules.
 var streamsRules = map[string]map[string]string{
+	"a member whose group is missing, as after a restore, is told to join again, not to give up": {"epochs: staying in no group": "error 25"},
 	"Kafka fails inside, with UNKNOWN_SERVER_ERROR": {
 		"topologies: a join of nothing":     "error 130",
 		"topologies: an id twice":           "error 130",
