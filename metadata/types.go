@@ -75,7 +75,7 @@ type Broker struct {
 	Reader bool
 	// ReadsNextStore is set for a reader that could read store.next.url when it started.
 	ReadsNextStore bool
-	// KeptStoreURL is set for a broker that has started with the store.url that it had used before.
+	// KeptStoreURL is set for a broker that has started with the store.url that it had used before, or with one that is no backup.
 	KeptStoreURL bool
 	// CacheLease is how long the cache on its disk may keep a segment that the store has deleted.
 	// It is 0 without such a cache.

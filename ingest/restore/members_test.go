@@ -3,6 +3,7 @@ package restore
 import (
 	"crypto/rand"
 	"iter"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/group"
+	"thermocline/ingest/group/topology"
 	"thermocline/ingest/partition"
 )
 
@@ -76,11 +78,34 @@ func (m *members) joinConsumer(name string) *kmsg.ConsumerGroupHeartbeatRequest 
 	return &kmsg.ConsumerGroupHeartbeatRequest{Group: name, MemberID: "m", MemberEpoch: joined.MemberEpoch, RebalanceTimeoutMillis: -1}
 }
 
+// joinStreams does the same with the protocol of KIP-1071.
+func (m *members) joinStreams(t *testing.T, name, member string) *kmsg.StreamsGroupHeartbeatRequest {
+	t.Helper()
+	join := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	join.Group, join.MemberID, join.RebalanceTimeoutMillis, join.ProcessID = name, member, 60_000, &member
+	join.ActiveTasks, join.StandbyTasks, join.WarmupTasks = []kmsg.TaskIDs{}, []kmsg.TaskIDs{}, []kmsg.TaskIDs{}
+	join.Topology = &kmsg.StreamsGroupHeartbeatRequestTopology{Subtopologies: []topology.Subtopology{{SubtopologyID: "0", SourceTopics: []string{inputs}}}}
+
+	joined := m.call(join, 0).(*kmsg.StreamsGroupHeartbeatResponse)
+	for _, status := range joined.Status {
+		if strings.Contains(status.StatusDetail, "shut down") {
+			t.Fatalf("%s joins %s: %s", member, name, status.StatusDetail)
+		}
+	}
+
+	beat := kmsg.NewPtrStreamsGroupHeartbeatRequest()
+	beat.Group, beat.MemberID, beat.MemberEpoch = name, member, joined.MemberEpoch
+	return beat
+}
+
 // A consumer that outlives the cluster is ahead of its group's offsets, and the results of what lies between may be lost.
 func TestConsumersThatOutliveALossMustJoinAgain(t *testing.T) {
 	m := &members{now: time.Now().UnixMilli()}
 	m.load(t, func(func(string, []byte) bool) {})
 	classic, worker, consumer := m.joinClassic("classic", "consumer"), m.joinClassic("workers", "connect"), m.joinConsumer("new")
+	streams, ending := m.joinStreams(t, "streams", "m"), m.joinStreams(t, "ending", "m")
+	ending.ShutdownApplication = true
+	m.call(ending, 0)
 
 	expect := func(when string, want error) {
 		t.Helper()
@@ -89,6 +114,9 @@ func TestConsumersThatOutliveALossMustJoinAgain(t *testing.T) {
 		}
 		if err := kerr.ErrorForCode(m.call(consumer, 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode); err != want {
 			t.Fatalf("%s, a member of KIP-848: expected %v, found %v", when, want, err)
+		}
+		if err := kerr.ErrorForCode(m.call(streams, 0).(*kmsg.StreamsGroupHeartbeatResponse).ErrorCode); err != want {
+			t.Fatalf("%s, a member of a Streams group: expected %v, found %v", when, want, err)
 		}
 		if err := kerr.ErrorForCode(m.call(worker, 3).(*kmsg.HeartbeatResponse).ErrorCode); err != nil {
 			t.Fatalf("%s, a member that reads nothing: %v", when, err)
@@ -106,5 +134,7 @@ func TestConsumersThatOutliveALossMustJoinAgain(t *testing.T) {
 	expect("after the restore", kerr.UnknownMemberID)
 
 	classic, consumer = m.joinClassic("classic", "consumer"), m.joinConsumer("new")
+	streams = m.joinStreams(t, "streams", "m")
 	expect("after joining again", nil)
+	m.joinStreams(t, "ending", "another")
 }
