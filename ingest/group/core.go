@@ -20,7 +20,7 @@ type core struct {
 
 	groups map[string]*groupState
 	bare   map[*groupState]bool // groups of which nothing was left when last looked at
-	strays strays
+	fenced fencedMembers
 	broken int // groups that were put out of service since loading
 	// retain looks for a group's expired offsets.
 	retain func(now int64, g *groupState)

@@ -79,7 +79,7 @@
 //     GROUP_ID_NOT_FOUND. The same holds for a missing share or Streams group, and for a
 //     member's commit to a missing group.
 //   - A member whose heartbeat was UNKNOWN_MEMBER_ID cannot commit without an epoch until it
-//     has joined again (strays.go). Kafka takes that commit if the group is empty.
+//     has joined again (fenced.go). Kafka takes that commit if the group is empty.
 //   - A static member that names no id is UNKNOWN_MEMBER_ID, so that it joins again;
 //     Kafka says FENCED_INSTANCE_ID, which ends librdkafka's consumers for good.
 //   - A group upgraded to KIP-848 always gets a new epoch; a static member whose join

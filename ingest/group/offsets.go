@@ -238,11 +238,11 @@ func tooLong(s string, most int) bool {
 }
 
 // checkCommit tells whether who commits may: a member in its generation, or
-// anybody but a stray while the group has no members.
+// anybody but a fenced member while the group has no members.
 func (c *offsets) checkCommit(now int64, r *kmsg.OffsetCommitRequest) (commitCheck, *kerr.Error) {
 	g := c.group(r.Group)
 	switch {
-	case r.Generation < 0 && c.strays.has(now, r.Group, r.MemberID):
+	case r.Generation < 0 && c.fenced.has(now, r.Group, r.MemberID):
 		return nil, kerr.UnknownMemberID
 	case g == nil && r.Generation < 0:
 		return nil, nil

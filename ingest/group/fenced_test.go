@@ -36,7 +36,7 @@ func (r *rig) beatOf(member string, epoch int32, want *kerr.Error) int32 {
 	return resp.MemberEpoch
 }
 
-func TestAStrayCommitsNothingUntilItHasJoinedAgain(t *testing.T) {
+func TestAFencedMemberCommitsNothingUntilItHasJoinedAgain(t *testing.T) {
 	for name, lose := range map[string]func(*rig){
 		"its group is older than the checkpoint":   (*rig).dismiss,
 		"its group is younger than the checkpoint": func(r *rig) { clear(r.store); r.reload() },
@@ -57,17 +57,17 @@ func TestAStrayCommitsNothingUntilItHasJoinedAgain(t *testing.T) {
 	}
 }
 
-func TestStraysAreForgotten(t *testing.T) {
+func TestFencedMembersAreForgotten(t *testing.T) {
 	r := newRig(t)
-	for i := range straysMax + 1 {
+	for i := range fencedMax + 1 {
 		r.c.afterBeat(r.now, "g", fmt.Sprint(i), 1, unknownMember("m", "g"))
 	}
-	if len(r.c.strays) > straysMax {
-		t.Fatalf("expected at most %d strays, found %d", straysMax, len(r.c.strays))
+	if len(r.c.fenced) > fencedMax {
+		t.Fatalf("expected at most %d fenced members, found %d", fencedMax, len(r.c.fenced))
 	}
 
 	r.beatOf("m", 1, kerr.UnknownMemberID)
-	r.pass(strayFor)
+	r.pass(fencedFor)
 	r.commit("g", "m", -1, "a", 1, nil)
 }
 
