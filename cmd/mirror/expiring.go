@@ -1,11 +1,13 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -64,64 +66,112 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	_ = checks.Wait() // The survey has their errors.
 }
 
-// checkPositions checks all groups of a partition. Where that takes reading their backlogs, the longest mostly answers for all.
-func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positions map[string]int64, first kadm.ListedOffset) {
-	if len(positions) > 1 && (p.compacted || p.retentionBytes != noLimit) {
-		// As under compaction, no young batch may vouch for those behind it: another group has read it.
-		strict := *p
-		strict.compacted = true
+const unreadRemedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
 
-		lowest := slices.Min(slices.Collect(maps.Values(positions)))
-		if m.checkUnread(ctx, &strict, lowest, first) == nil {
-			return
-		}
-	}
+// checkPositions notes the groups for which retention can delete a record here that they have yet to read in the source.
+// first is the first record that has not expired. Backlogs can be long, so they are not read once for each group.
+func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positions map[string]int64, first kadm.ListedOffset) {
+	offsets := slices.Compact(slices.Sorted(maps.Values(positions)))
+	byAge, bySize := m.checkAges(ctx, p, offsets, first), m.checkSizes(ctx, p, offsets)
 
 	for _, name := range slices.Sorted(maps.Keys(positions)) {
-		s.add(m.checkUnread(ctx, p, positions[name], first), "group %q in %v", name, p)
+		s.add(cmp.Or(byAge[positions[name]], bySize[positions[name]]), "group %q in %v", name, p)
 	}
 }
 
-// checkUnread fails if retention can delete a record here that the source has from next on.
-// first is the first record that has not expired.
-func (m *mirror) checkUnread(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) error {
-	const remedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
+// checkAges returns what retention.ms means for the groups at some ascending offsets.
+func (m *mirror) checkAges(ctx context.Context, p *pair, offsets []int64, first kadm.ListedOffset) map[int64]error {
+	// As under compaction, no young batch may vouch for those behind it: another group has read it.
+	strict := *p
+	strict.compacted = true
+	shared := p.compacted || len(offsets) > 1 && p.retentionBytes != noLimit
 
-	// An expired record is safe only behind one that is sure to stay. retention.bytes may take any that the group has read.
-	shielded := first.Offset <= next && p.stopsRetention(first.Timestamp) && p.retentionBytes == noLimit
-	unread := cursor{m.source, read{log: &p.from, offset: next}, p.to.end}
+	failures := map[int64]error{}
+	var ahead []int64 // The next expired records, by the strict rule.
 
-	if p.retentionMillis != noLimit && !shielded {
-		undatedToo, err := m.target.followsExpired(ctx, p, next, first)
-		if err != nil {
-			return err
+	for _, next := range offsets {
+		var err error
+		if shared && (len(ahead) == 0 || ahead[0] < next) {
+			if ahead, err = m.expiredFrom(ctx, &strict, next, first); err == nil && len(ahead) == 0 {
+				break
+			}
 		}
 
-		expired, err := p.findExpired(ctx, unread, undatedToo)
-		if err != nil {
-			return err
+		expired := ahead
+		if !p.compacted {
+			expired, err = m.expiredFrom(ctx, p, next, first)
 		}
-		if len(expired) > 0 {
-			return stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and can be deleted after the cut-over: "+remedies,
+
+		if failures[next] = err; len(expired) > 0 {
+			failures[next] = stuck(fmt.Sprintf("it has yet to read the offsets %d to %d, which are older than retention.ms and can be deleted after the cut-over: "+unreadRemedies,
 				expired[0], max(slices.Max(expired), first.Offset-1), "retention.ms"))
 		}
 	}
+	return failures
+}
 
+// expiredFrom returns the first records from next on that the source has, and that retention.ms can delete here.
+func (m *mirror) expiredFrom(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) ([]int64, error) {
+	// An expired record is safe only behind one that is sure to stay. retention.bytes may take any that the group has read.
+	shielded := first.Offset <= next && p.stopsRetention(first.Timestamp) && p.retentionBytes == noLimit
+	if p.retentionMillis == noLimit || shielded {
+		return nil, nil
+	}
+
+	undatedToo, err := m.target.followsExpired(ctx, p, next, first)
+	if err != nil {
+		return nil, err
+	}
+	return p.findExpired(ctx, m.source.glance(&p.from, next, p.to.end), undatedToo)
+}
+
+// checkSizes is checkAges for retention.bytes. If a group's next batch stays, so do those of the groups ahead of it.
+func (m *mirror) checkSizes(ctx context.Context, p *pair, offsets []int64) map[int64]error {
 	if p.retentionBytes == noLimit {
 		return nil
 	}
 
-	b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
-	if b == nil {
-		return err
+	var failure error
+	stays := func(i int) bool {
+		var beyond bool
+		b, err := m.source.nextUnread(ctx, &p.from, offsets[i], p.to.end)
+		if b != nil {
+			beyond, err = m.target.exceedsSize(ctx, p, b)
+		}
+		failure = cmp.Or(failure, err)
+		return !beyond
 	}
 
-	beyond, err := m.target.exceedsSize(ctx, p, b)
-	if beyond {
-		return stuck(fmt.Sprintf("it has yet to read offset %d, which lies beyond retention.bytes and is deleted after the cut-over: "+remedies,
-			max(next, b.BaseOffset()), "retention.bytes"))
+	var lost []int64
+	if !stays(0) {
+		lost = offsets[:1+sort.Search(len(offsets)-1, func(i int) bool { return stays(1 + i) })]
 	}
-	return err
+
+	failures := map[int64]error{}
+	for _, next := range offsets {
+		failures[next] = failure // A backlog that could not be read has vouched for nobody.
+	}
+
+	for _, next := range lost {
+		offset := next
+		if b, _ := m.source.nextUnread(ctx, &p.from, next, p.to.end); b != nil { // It only makes the message exact.
+			offset = max(next, b.BaseOffset())
+		}
+		failures[next] = stuck(fmt.Sprintf("it has yet to read offset %d, which lies beyond retention.bytes and is deleted after the cut-over: "+unreadRemedies,
+			offset, "retention.bytes"))
+	}
+	return failures
+}
+
+// glance returns a cursor of which the first batch is mostly enough.
+func (c *cluster) glance(l *log, offset, end int64) cursor {
+	return cursor{c, read{log: l, offset: offset, firstOnly: true}, end}
+}
+
+// nextUnread returns the first batch of which a consumer at next gets anything; nil if there is none before end.
+func (c *cluster) nextUnread(ctx context.Context, l *log, next, end int64) (batch.Batch, error) {
+	unread := c.glance(l, next, end)
+	return unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
 }
 
 // stopsRetention tells whether retention.ms is sure to stop at a batch of that time. Compaction may remove any batch.
@@ -156,8 +206,7 @@ func (c *cluster) followsExpired(ctx context.Context, p *pair, next int64, first
 // nearestHasExpired is followsExpired behind a young record that is not sure to stay. If the batch at next
 // has no timestamp, it reads the copy from that record on, for the last batch that has one.
 func (c *cluster) nearestHasExpired(ctx context.Context, p *pair, young, next int64) (expired bool, _ error) {
-	unread := cursor{c, read{log: &p.to, offset: next}, p.to.end}
-	b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
+	b, err := c.nextUnread(ctx, &p.to, next, p.to.end)
 	if b == nil || b.MaxTimestamp() >= 0 {
 		return false, err
 	}

@@ -31,6 +31,7 @@ func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
 		if c.cluster.fetch(ctx, r); r.err != nil {
 			return nil, r.err
 		}
+		r.firstOnly = false // Who wants a second batch may want many.
 		if len(r.batches) == 0 && (!sleep.For(ctx, idle) || time.Since(began) > longestRound) {
 			return nil, fmt.Errorf("nothing comes from offset %d on", r.offset)
 		}
