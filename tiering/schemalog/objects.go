@@ -2,12 +2,16 @@ package schemalog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/tiering/object"
 )
@@ -96,21 +100,36 @@ func OnlyIn(ctx context.Context, store, other object.Store, cluster string) (ent
 		return nil, fmt.Errorf("%s: %w", store, err)
 	}
 
-	for _, number := range numbers {
-		line, err := bucket{store, cluster}.read(ctx, EntryKey(cluster, number))
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", store, err)
-		}
-		otherLine, err := bucket{other, cluster}.read(ctx, EntryKey(cluster, number))
-		if err != nil && !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrCorrupt) {
-			return nil, fmt.Errorf("%s: %w", other, err)
-		}
+	changes := make([][]string, len(numbers))
+	g, reading := errgroup.WithContext(ctx)
+	g.SetLimit(window)
 
-		if !bytes.Equal(line, otherLine) {
-			entries = append(entries, describe(line, number)...)
-		}
+	for i := 0; i < len(numbers) && reading.Err() == nil; i++ {
+		g.Go(func() (err error) {
+			changes[i], err = bucket{store, cluster}.describeIfOnlyHere(reading, other, numbers[i])
+			return err
+		})
 	}
-	return entries, nil
+	if err := cmp.Or(g.Wait(), ctx.Err()); err != nil {
+		return nil, err
+	}
+	return slices.Concat(changes...), nil
+}
+
+func (b bucket) describeIfOnlyHere(ctx context.Context, other object.Store, number uint64) ([]string, error) {
+	line, err := b.read(ctx, b.entryKey(number))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", b.store, err)
+	}
+	otherLine, err := bucket{other, b.cluster}.read(ctx, b.entryKey(number))
+	if err != nil && !errors.Is(err, object.ErrNotFound) && !errors.Is(err, object.ErrCorrupt) {
+		return nil, fmt.Errorf("%s: %w", other, err)
+	}
+
+	if bytes.Equal(line, otherLine) {
+		return nil, nil
+	}
+	return describe(line, number), nil
 }
 
 // describe returns a line for each change in an entry. One that seems damaged may only have been misread, so it counts too.

@@ -1,11 +1,17 @@
 package schemalog
 
 import (
+	"bytes"
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"thermocline/metadata/schema"
+	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
+	"thermocline/wal/sleep"
 )
 
 // People repeat these changes at another site. A deletion without its versions would take the whole subject there.
@@ -55,4 +61,40 @@ func TestAChangeIsDescribedSoThatItCanBeRepeated(t *testing.T) {
 	if found, err := OnlyIn(t.Context(), store, memory.New(memory.Options{}), names.cluster); err != nil || !slices.Equal(found, want) {
 		t.Errorf("expected %q, found %q, %v", want, found, err)
 	}
+}
+
+// distant is a store at another site.
+type distant struct{ object.Store }
+
+const roundTrip = 50 * time.Millisecond
+
+// GetRange implements object.Store.
+func (d distant) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	sleep.For(ctx, roundTrip)
+	return d.Store.GetRange(ctx, key, offset, p)
+}
+
+func TestLongLogsAreNotComparedOneRequestAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const entries = 320
+		store := distant{memory.New(memory.Options{})}
+		for number := range uint64(entries) {
+			body := []byte("entry")
+			if err := store.Put(t.Context(), names.entryKey(1+number), bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		began := time.Now()
+		found, err := OnlyIn(t.Context(), store, store, names.cluster)
+		if trips := time.Since(began) / roundTrip; err != nil || len(found) > 0 || trips > entries/4 {
+			t.Errorf("expected no difference within %d round trips, found %q and %v after %d", entries/4, found, err, trips)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 3*roundTrip)
+		defer cancel()
+		if _, err := OnlyIn(ctx, store, store, names.cluster); err == nil {
+			t.Error("expected a comparison that was cut off to fail")
+		}
+	})
 }
