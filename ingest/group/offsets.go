@@ -237,13 +237,20 @@ func tooLong(s string, most int) bool {
 	return n > most
 }
 
-// checkCommit tells whether who commits may: a member in its generation, or
-// anybody but a fenced member while the group has no members.
+// checkCommit is checkCommitter, but also refuses a fenced member.
 func (c *offsets) checkCommit(now int64, r *kmsg.OffsetCommitRequest) (commitCheck, *kerr.Error) {
+	check, err := c.checkCommitter(now, r)
+	if err == nil && r.Generation < 0 && c.fenced.has(now, r.Group, r.MemberID) {
+		return nil, kerr.UnknownMemberID
+	}
+	return check, err
+}
+
+// checkCommitter tells whether who commits may: a member in its generation, or
+// anybody while the group has no members.
+func (c *offsets) checkCommitter(now int64, r *kmsg.OffsetCommitRequest) (commitCheck, *kerr.Error) {
 	g := c.group(r.Group)
 	switch {
-	case r.Generation < 0 && c.fenced.has(now, r.Group, r.MemberID):
-		return nil, kerr.UnknownMemberID
 	case g == nil && r.Generation < 0:
 		return nil, nil
 	case g == nil && r.Version >= 9 && r.MemberID != "": // as in afterBeat

@@ -25,14 +25,23 @@ func (g *generator) someTopics() []Topic {
 }
 
 func (g *generator) anyMember(group string) seat {
-	_, s := g.member(group, strings.Contains(group, "classic") || strings.Contains(group, "static"))
+	_, s := g.member(group, isClassic(group))
 	return g.wrong(s)
+}
+
+func isClassic(group string) bool {
+	return strings.Contains(group, "classic") || strings.Contains(group, "static")
 }
 
 func (g *generator) offsetCommit() kmsg.Request {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.RetentionTimeMillis = g.group(), -1
 	s := g.anyMember(req.Group)
+	if s.generation < 0 && s.id != "" && !isClassic(req.Group) {
+		// Only Kafka takes this commit after a refused heartbeat, and the offsets would differ from then on.
+		s.id = "without heartbeats"
+	}
+
 	req.MemberID, req.Generation, req.InstanceID = s.id, s.generation, g.instance(req.Group, 7)
 	for _, t := range g.someTopics() {
 		rt := kmsg.NewOffsetCommitRequestTopic()
