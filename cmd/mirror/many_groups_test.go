@@ -81,7 +81,7 @@ func TestGroupsThatAreRefusedDoNotHaveEachBacklogRead(t *testing.T) {
 				t.Errorf("expected the partition to be read a few times, found %d times", times)
 			}
 
-			found := fmt.Sprint(r.troubles.list)
+			found := fmt.Sprint(r.list)
 			for _, name := range slices.Sorted(maps.Keys(positions)) {
 				refused := strings.Contains(found, fmt.Sprintf("group %q in %v: it has yet to read", name, p))
 				if want := c.from <= positions[name] && positions[name] <= c.to; refused != want {
