@@ -35,6 +35,19 @@ func (g *consumerGroup) groupRecord(name string) Record {
 	return Record{Key: g.kind.key(name, kindConsumerGroup, ""), Value: e}
 }
 
+// parseGroup is the reverse of groupRecord.
+func parseGroup(kind groupKind, value []byte) (*consumerGroup, error) {
+	d := decoder{Decoder: journal.Decode(value)}
+	d.Version(1)
+
+	g := newGroupOf(kind)
+	g.epoch, g.targetEpoch, g.topicsHash = d.I32(), d.I32(), d.U64()
+	if s := g.streams; s != nil {
+		s.standbys, s.shutdownBy = d.I32(), d.String()
+	}
+	return g, d.Done()
+}
+
 // profileRecord is the record of what a member says of itself.
 func (m *consumerMember) profileRecord(name string) Record {
 	e := make(journal.Encoder, 0, 64+len(m.sub.key))
@@ -221,15 +234,9 @@ func (c *consumers) loadConsumer(g *groupState, k recordKey, value []byte) error
 		if g.consumer != nil || k.rest != "" {
 			return fmt.Errorf("the group's record is there twice")
 		}
-		d := decoder{Decoder: journal.Decode(value)}
-		d.Version(1)
-		cg := newGroupOf(kind)
-		cg.epoch, cg.targetEpoch, cg.topicsHash = d.I32(), d.I32(), d.U64()
-		if s := cg.streams; s != nil {
-			s.standbys, s.shutdownBy = d.I32(), d.String()
-		}
-		g.consumer = cg
-		return d.Done()
+		var err error
+		g.consumer, err = parseGroup(kind, value)
+		return err
 	}
 	cg := g.consumer
 	if !g.is(kind) {

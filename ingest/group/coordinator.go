@@ -28,7 +28,7 @@ type Coordinator struct {
 
 // New returns an empty Coordinator: Load and Loaded come next.
 func New(o Options, t Topics) *Coordinator {
-	s := &core{o: o, topics: view{t}, groups: make(map[string]*groupState), bare: make(map[*groupState]bool), fenced: fencedMembers{}}
+	s := &core{o: o, topics: view{t}, groups: make(map[string]*groupState), bare: make(map[*groupState]bool)}
 	c := &Coordinator{core: s, classics: &classics{core: s}}
 	c.consumers = newConsumers(s, c.classics)
 	c.guests = &guests{consumers: c.consumers}

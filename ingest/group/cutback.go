@@ -168,10 +168,9 @@ func DismissConsumers(records iter.Seq2[string, []byte]) []Record {
 			out = append(out, Record{Key: at})
 		case kindConsumerGroup + streams:
 			// A request to shut down ends with the last member. Otherwise it would stop all that join.
-			var g groupState
-			if new(consumers).loadConsumer(&g, k, value) == nil && g.consumer.streams.shutdownBy != "" {
-				g.consumer.streams.membersLeft(0)
-				out = append(out, g.consumer.groupRecord(k.group))
+			if g, err := parseGroup(streamsKind, value); err == nil && g.streams.shutdownBy != "" {
+				g.streams.membersLeft(0)
+				out = append(out, g.groupRecord(k.group))
 			}
 		}
 	}

@@ -13,7 +13,10 @@ import (
 // The member id alone does not give it away: a consumer that has left and then assigns its own partitions sends one too.
 //
 // No record has them, since they join again within moments.
-type fencedMembers map[uint64]int64
+type fencedMembers struct {
+	// Once newer is full, it takes the place of older. So the last fencedMax are always known.
+	newer, older map[uint64]int64
+}
 
 const (
 	// fencedFor is how long in ms a fenced member may take to join again: twice the default of max.poll.interval.ms.
@@ -28,8 +31,27 @@ func fencedKey(group, member string) uint64 {
 	return h.Sum64()
 }
 
-func (s fencedMembers) has(now int64, group, member string) bool {
-	return len(s) > 0 && now < s[fencedKey(group, member)]
+func (s *fencedMembers) has(now int64, group, member string) bool {
+	if s.newer == nil {
+		return false
+	}
+
+	k := fencedKey(group, member)
+	return now < max(s.newer[k], s.older[k])
+}
+
+func (s *fencedMembers) add(now int64, group, member string) {
+	if s.newer == nil || len(s.newer) >= fencedMax {
+		s.older = s.newer
+		s.newer = map[uint64]int64{}
+	}
+	s.newer[fencedKey(group, member)] = now + fencedFor
+}
+
+func (s *fencedMembers) remove(group, member string) {
+	k := fencedKey(group, member)
+	delete(s.newer, k)
+	delete(s.older, k)
 }
 
 // afterBeat follows a heartbeat that joins or stays, and returns what it is refused with.
@@ -38,7 +60,7 @@ func (s fencedMembers) has(now int64, group, member string) bool {
 func (c *core) afterBeat(now int64, group, member string, epoch int32, refused *refusal) *refusal {
 	if refused == nil {
 		if epoch == epochJoin {
-			delete(c.fenced, fencedKey(group, member))
+			c.fenced.remove(group, member)
 		}
 		return nil
 	}
@@ -47,10 +69,7 @@ func (c *core) afterBeat(now int64, group, member string, epoch int32, refused *
 		refused = unknownMember(member, group)
 	}
 	if refused.err == kerr.UnknownMemberID {
-		if len(c.fenced) >= fencedMax {
-			clear(c.fenced)
-		}
-		c.fenced[fencedKey(group, member)] = now + fencedFor
+		c.fenced.add(now, group, member)
 	}
 	return refused
 }

@@ -59,12 +59,19 @@ func TestAFencedMemberCommitsNothingUntilItHasJoinedAgain(t *testing.T) {
 
 func TestFencedMembersAreForgotten(t *testing.T) {
 	r := newRig(t)
-	for i := range fencedMax + 1 {
+	const members = 3*fencedMax + 1
+	for i := range members {
 		r.c.afterBeat(r.now, "g", fmt.Sprint(i), 1, unknownMember("m", "g"))
 	}
-	if len(r.c.fenced) > fencedMax {
-		t.Fatalf("expected at most %d fenced members, found %d", fencedMax, len(r.c.fenced))
+	if kept := len(r.c.fenced.newer) + len(r.c.fenced.older); kept > 2*fencedMax {
+		t.Fatalf("expected at most %d fenced members, found %d", 2*fencedMax, kept)
 	}
+
+	oldest := fmt.Sprint(members - fencedMax)
+	r.commit("g", oldest, -1, "a", 1, kerr.UnknownMemberID)
+	r.beatOf(oldest, epochJoin, nil)
+	r.beatOf(oldest, epochLeave, nil)
+	r.commit("g", oldest, -1, "a", 1, nil)
 
 	r.beatOf("m", 1, kerr.UnknownMemberID)
 	r.pass(fencedFor)
