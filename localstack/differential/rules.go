@@ -32,6 +32,12 @@ func asksForStable(req kmsg.Request) bool {
 	return slices.Equal(req.(*kmsg.ListGroupsRequest).StatesFilter, []string{"Stable"})
 }
 
+// commitsAsMember tells whether a commit has a member's id and epoch.
+func commitsAsMember(req kmsg.Request) bool {
+	commit := req.(*kmsg.OffsetCommitRequest)
+	return commit.MemberID != "" && commit.Generation >= 0
+}
+
 // What ListOffsets asks for in place of a time (KIP-734, KIP-405, KIP-1005).
 const highestTime, earliestLocal = -3, -4
 
@@ -67,7 +73,7 @@ var rules = []Rule{
 	{Path: whole(`Groups\[[^\]]*-shared\]`), Keys: []int16{16}, Request: asksForStable, Why: sharing},
 	{Path: whole(`ErrorCode`), Keys: []int16{68}, Kafka: whole("-1"), Thermocline: whole("69"), Why: "Kafka fails inside when a group cannot be upgraded, for an assignment that cannot be read"},
 	{Path: whole(`ErrorCode`), Keys: []int16{68}, Kafka: whole("69"), Thermocline: whole("25"), Why: "a member whose group is missing, or has become a classic one, is told to join again, not to give up"},
-	{Path: whole(`.*ErrorCode`), Keys: []int16{8}, Kafka: whole("69"), Thermocline: whole("25"), Why: "a member that commits to a missing group is told to join again, not to give up"},
+	{Path: whole(`.*ErrorCode`), Keys: []int16{8}, Request: commitsAsMember, Kafka: whole("69"), Thermocline: whole("25"), Why: "a member that commits to a missing group is told to join again, not to give up"},
 	{Path: whole(`Coordinators\[.*\]\.(NodeID|Host|Port)|NodeID|Host|Port`), Keys: []int16{10}, Why: "where the brokers are"},
 	{Path: whole(`ConfigResources\[__.*\]`), Keys: []int16{74}, Why: "Kafka's internal topics: what they hold lives in shard state"},
 	{Path: whole(`.*\.ErrorCode`), Keys: []int16{0}, Kafka: whole(`[1-9][0-9]*`), Thermocline: whole("21"), Why: "acks that make no sense are found before anything else"},
