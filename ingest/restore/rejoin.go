@@ -48,6 +48,10 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		return nil, false, err
 	}
 
+	if err := storecopy.CheckMayDelete(ctx, o.To, last.Cluster); err != nil {
+		return nil, false, err
+	}
+
 	if !h.Final() {
 		h = h.Next(storecopy.Replaced, o.From.String())
 		h.Beyond = presentBeyond(ctx, o.From, o.Say)

@@ -14,6 +14,8 @@ import (
 	"thermocline/metadata"
 	"thermocline/metadata/schema"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/schemalog"
 )
 
@@ -340,5 +342,25 @@ func TestARestoreToBeforeThePromotionForgetsNoFormerLife(t *testing.T) {
 		if !s.fences(s.to, other) {
 			s.failf("expected that the other promoted copy is fenced")
 		}
+	})
+}
+
+func TestGoingBackAsksForTheRightToDeleteFirst(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+
+		old := faulty.New(s.bucket.Store, 1)
+		old.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut {
+				s.t.Errorf("expected no change before the refusal, found a write of %s", op.Key)
+			}
+			if op.Kind == object.OpDelete {
+				return object.NewError("delete", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		_, _, err := restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: old, Say: (&output{}).say}, true)
+		s.expect(err, object.ErrDenied, "keys that may delete")
 	})
 }

@@ -40,6 +40,18 @@ func Discard(ctx context.Context, from, to object.Store, cluster string, missing
 	return removeBelow(ctx, to, format.CutPrefix(cluster), func(string) (bool, error) { return false, nil })
 }
 
+// CheckMayDelete fails if Discard would be refused in a store. It deletes a key that no object ever has.
+func CheckMayDelete(ctx context.Context, store object.Store, cluster string) error {
+	err := remove(ctx, store, []string{cluster + "/may-delete"})
+	if errors.Is(err, object.ErrDenied) {
+		return fmt.Errorf("the destination %s needs keys that may delete, as with the policy broker.json. Nothing was changed: %w", store, err)
+	}
+	if err != nil {
+		return fmt.Errorf("the destination %s: %w", store, err)
+	}
+	return nil
+}
+
 // finderOf tells which keys below a prefix a store has, from one listing. They must be asked for in ascending order.
 func finderOf(ctx context.Context, store object.Store, prefix string) (has func(key string) (bool, error), stop func()) {
 	next, stop := iter.Pull2(listing(ctx, store, prefix))
