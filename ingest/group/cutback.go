@@ -34,6 +34,12 @@ func ReadPosition(key string, value []byte) (Position, bool) {
 	return Position{k.group, topic, partition, o.offset}, err == nil
 }
 
+// CommitTime returns when the offset in a record of ReadPosition was committed, in ms since 1970.
+func CommitTime(value []byte) int64 {
+	o, _ := parseOffset(value) // ReadPosition has read it.
+	return o.at
+}
+
 // CutBack looks at a record of a coordinator slot. If it is an offset that was committed
 // beyond the partition's end, as end tells it, or will be when its transaction ends, it
 // returns the value with that end, and what was changed; else nil. A record that cannot be read is its group's trouble, which

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -26,7 +27,7 @@ func warnOfDeletedInput(p *Plan, o *Options) {
 	}
 
 	behind := map[string]group.Position{}
-	eachOffset(p, func(c group.Position) {
+	eachOffset(p, func(c group.Position, _ int64) {
 		if c.Offset >= 0 && c.Offset < starts[namedPartition{c.Topic, c.Partition}] {
 			behind[c.Group] = c
 		}
@@ -60,12 +61,39 @@ func warnOfLocalState(p *Plan, o *Options) {
 	}
 }
 
-// eachOffset calls fn with all that groups have committed.
-func eachOffset(p *Plan, fn func(group.Position)) {
+// warnOfLateCommits names the groups whose commits may have outlived the results that came before them.
+//
+// A job writes a result at 12:00:05, and commits its input at 12:00:06. If the group's shard has stored a snapshot at
+// 12:00:10, and the result's shard has last uploaded at 12:00:00, the commit returns without the result.
+func warnOfLateCommits(p *Plan, o *Options) {
+	const namedMax = 5
+
+	late := map[string]bool{}
+	eachOffset(p, func(c group.Position, committedUnixMilli int64) {
+		if committedUnixMilli > p.CompleteUntil.UnixMilli() {
+			late[c.Group] = true
+		}
+	})
+	if len(late) == 0 {
+		return
+	}
+
+	names := slices.Sorted(maps.Keys(late))
+	named := fmt.Sprintf("%q", names[:min(len(names), namedMax)])
+	if len(names) > namedMax {
+		named += fmt.Sprintf(" and %d more", len(names)-namedMax)
+	}
+
+	o.Say("WARNING: the groups %s return with commits that are later than the time until which the records are complete. "+
+		"If one writes results to this cluster without transactions, some may be missing. Set it back before it runs: see \"Consumers after a loss\" in docs/recovery.md", named)
+}
+
+// eachOffset calls fn with all that groups have committed, and when.
+func eachOffset(p *Plan, fn func(c group.Position, committedUnixMilli int64)) {
 	read := func(_ uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
 		for key, value := range records {
 			if offset, isOffset := group.ReadPosition(key, value); isOffset {
-				fn(offset)
+				fn(offset, group.CommitTime(value))
 			}
 		}
 		return nil

@@ -57,6 +57,8 @@ type Options struct {
 	used usedOffsets
 	// jobsApart takes no job back for having read the output of another.
 	jobsApart bool
+	// rehearsal tells that no application will use the restored cluster.
+	rehearsal bool
 }
 
 // Plan is a cluster as it will be.
@@ -202,11 +204,18 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.cutBack()
+	if err := p.signs(ctx, &o); err != nil {
+		return p, err
+	}
+
 	if p.notClosed != nil {
 		warnOfDeletedInput(p, &o)
 		warnOfLocalState(p, &o)
 	}
-	return p, p.signs(ctx, &o)
+	if p.notClosed != nil && !o.rehearsal {
+		warnOfLateCommits(p, &o)
+	}
+	return p, nil
 }
 
 // CheckNotFilling refuses the destination of a move that has not ended. It may lack objects that the old store has,

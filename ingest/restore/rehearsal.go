@@ -12,6 +12,7 @@ import (
 // Rehearse restores a cluster from o.Store without writing to it. It returns the plan, its partitions, and a
 // store on which that cluster can run: all that is written there goes to scratch.
 func Rehearse(ctx context.Context, o Options, scratch object.Store) (*Plan, []Returning, object.Store, error) {
+	o.rehearsal = true
 	plan, err := Look(ctx, o)
 	if err != nil {
 		return nil, nil, nil, err

@@ -94,6 +94,6 @@ func groupsOnlyIn(old, promoted *Plan) []string {
 
 func groupsWithOffsets(p *Plan) map[string]bool {
 	names := map[string]bool{}
-	eachOffset(p, func(c group.Position) { names[c.Group] = true })
+	eachOffset(p, func(c group.Position, _ int64) { names[c.Group] = true })
 	return names
 }

@@ -8,6 +8,7 @@ import (
 
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
+	"thermocline/tiering/object/memory"
 )
 
 func (s scene) warningsOfARestore() string {
@@ -42,6 +43,30 @@ func TestARestoreWarnsOfWhatKafkaStreamsCannotNotice(t *testing.T) {
 			if !strings.Contains(said, words) {
 				s.failf("expected %q, found %s", words, said)
 			}
+		}
+	})
+}
+
+func TestARestoreWarnsOfCommitsThatMayOutliveTheirResults(t *testing.T) {
+	inScene(t, func(s scene) {
+		const warning = `the groups ["` + readers + `"] return with commits`
+
+		// The snapshots get the commits, and the store does not get the result.
+		s.write(s.history.partitions()[0], nil)
+		s.sleep(time.Second)
+		s.commitOffset()
+		s.checkpoint()
+
+		said := &output{}
+		o := restore.Options{Store: s.bucket.Store, Say: said.say}
+		_, _, _, err := restore.Rehearse(s.ctx, o, memory.New(memory.Options{}))
+		if s.must(err); strings.Contains(fmt.Sprint(said.lines), warning) {
+			s.failf("expected no warning in a drill, found %s", said.lines)
+		}
+
+		_, err = restore.Look(s.ctx, o)
+		if s.must(err); !strings.Contains(fmt.Sprint(said.lines), warning) {
+			s.failf("expected %q, found %s", warning, said.lines)
 		}
 	})
 }
