@@ -144,7 +144,13 @@ func copyEnds(ctx context.Context, r *round) error {
 }
 
 func endsItem(key string) item {
-	isJSON := checkBytes(func(body []byte) error { return json.Unmarshal(body, &struct{}{}) })
+	isJSON := checkBytes(func(body []byte) error {
+		if _, err := checkOwnChecksum(body); err != nil {
+			return err
+		}
+		return json.Unmarshal(body, &struct{}{})
+	})
+
 	check := func(body object.Body, crc uint32) error {
 		if err := checkEndsSize(body.Size()); err != nil {
 			return err

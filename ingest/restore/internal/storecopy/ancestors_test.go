@@ -21,7 +21,7 @@ func TestAFlippedBitInTheEndsIsDamage(t *testing.T) {
 	store, key := memory.New(memory.Options{}), EndsKey(cluster, "old")
 	must(t, WriteJSON(t.Context(), store, key, map[string]int64{"end": 100}))
 
-	var ends map[string]int64
+	var ends struct{ End int64 }
 	must(t, ReadEnds(t.Context(), store, key, &ends))
 
 	for at := int64(0); store.Corrupt(key, at); at++ {

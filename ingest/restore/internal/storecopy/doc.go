@@ -88,6 +88,8 @@
 //
 // # Objects in the copy
 //
+// The state, a handover and a promotion's ends have their checksum as their last field, "crc32c" (json.go).
+//
 // The source's objects have the same keys and bytes, but a table's metadata file has only one snapshot. These are never copied:
 //
 //	<cluster>/promoted          any content; it ends the copier for good

@@ -311,14 +311,3 @@ func (h *Handover) Next(stage Stage, store string) *Handover {
 func WriteHandover(ctx context.Context, store object.Store, cluster, owner string, h *Handover) error {
 	return WriteJSON(ctx, store, HandoverKey(cluster, owner), h)
 }
-
-// WriteJSON writes a value as one line.
-func WriteJSON(ctx context.Context, store object.Store, key string, value any) error {
-	body, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-
-	body = append(body, '\n')
-	return store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
-}

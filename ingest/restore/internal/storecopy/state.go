@@ -1,7 +1,6 @@
 package storecopy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -213,27 +212,6 @@ func newestReadable(ctx context.Context, store object.Store, cluster string) (*f
 		}
 	}
 	return nil, nil
-}
-
-// readIntact holds an object against the store's checksum, if that has one. JSON stays valid with most flipped bits.
-// The object may be replaced between two requests, so it is damaged only if it reads the same again.
-func readIntact(ctx context.Context, store object.Store, key string, read func(context.Context, object.Store, string) ([]byte, error)) ([]byte, error) {
-	var doubted []byte
-	for {
-		body, err := read(ctx, store, key)
-		if err != nil {
-			return nil, err
-		}
-		if doubted != nil && bytes.Equal(body, doubted) {
-			return nil, fmt.Errorf("%s: expected the checksum that the store has of it, found %08x: %w", key, object.CRC32C(body), format.ErrCorrupt)
-		}
-
-		info, err := store.Head(ctx, key)
-		if err != nil || !info.HasCRC || info.CRC32C == object.CRC32C(body) {
-			return body, err
-		}
-		doubted = body
-	}
 }
 
 func readWhole(ctx context.Context, store object.Store, key string) ([]byte, error) {

@@ -36,8 +36,8 @@ func TestStateFormat(t *testing.T) {
 
 	written, err := readSmall(t.Context(), store, StateKey(cluster))
 	must(t, err)
-	if string(written) != stateV1 {
-		t.Errorf("expected %s, found %s", stateV1, written)
+	if expected := strings.TrimSuffix(stateV1, "}\n") + `,"crc32c":"ed0a544e"}` + "\n"; string(written) != expected {
+		t.Errorf("expected %s, found %s", expected, written)
 	}
 
 	for text, want := range map[string]error{`{"v":2}`: format.ErrVersion, `{"v":1,`: format.ErrCorrupt, `{}`: format.ErrCorrupt} {

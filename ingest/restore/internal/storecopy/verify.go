@@ -3,7 +3,6 @@ package storecopy
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -170,11 +169,10 @@ func (v *verifier) mendState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	body, err := json.Marshal(spare)
+	body, err := encodeJSON(spare)
 	if err != nil {
 		return err
 	}
-	body = append(body, '\n')
 
 	missing := errors.Is(damage, object.ErrNotFound)
 	err = put(ctx, v.o.To, key, bytes.NewReader(body), object.PutOptions{IfAbsent: missing, CRC32C: object.CRC32C(body)})
