@@ -289,9 +289,7 @@ func TestEndsThatAnOlderCopierHasKeptAreNotBelieved(t *testing.T) {
 		_, err := restore.ReadEnds(s.ctx, next.Store, s.bucket.Store)
 		s.expect(err, restore.ErrNotReplaced, "")
 
-		// Version 0.3.0 writes the state without this field.
-		key := restore.CopyStateKey(clusterID)
-		next.write(key, bytes.ReplaceAll(next.read(key), []byte("recent_ms"), []byte("unknown")))
+		forgetVersions(next)
 		s.promote(next)
 
 		_, err = restore.ReadEnds(s.ctx, next.Store, s.bucket.Store)

@@ -341,7 +341,7 @@ func TestALongRangeOfSchemasIsMissedOnce(t *testing.T) {
 			s.to.take(key)
 		}
 		for _, key := range []string{stateKey, spareKey} {
-			s.to.write(key, bytes.Replace(s.to.read(key), []byte(`"schemas":40`), []byte(`"schemas":4000000000`), 1))
+			s.to.write(key, bytes.Replace(withoutChecksum(s.to.read(key)), []byte(`"schemas":40`), []byte(`"schemas":4000000000`), 1))
 		}
 
 		found, said := s.verify(s.bucket.Store, s.to.Store)

@@ -74,7 +74,7 @@ func TestGoingBackGoesOnWhereRelease030WasCutOff(t *testing.T) {
 		compared := regexp.MustCompile(`,"compared":\d+`)
 		keys := s.bucket.Keys()
 		handover := keys[slices.IndexFunc(keys, func(key string) bool { return compared.Match(s.bucket.read(key)) })]
-		s.bucket.write(handover, compared.ReplaceAll(s.bucket.read(handover), nil))
+		s.bucket.write(handover, compared.ReplaceAll(withoutChecksum(s.bucket.read(handover)), nil))
 
 		_, _, err = restore.Rejoin(s.ctx, s.goingBack(), false)
 		s.must(err)

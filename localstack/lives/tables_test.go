@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -204,7 +205,12 @@ func TestTheEndOfAMoveMendsATablesEarlierSnapshots(t *testing.T) {
 func forgetVersions(copied *bucket) {
 	state := restore.CopyStateKey(clusterID)
 	older := strings.NewReplacer(`"tables"`, `"unknown"`, `"recent_ms"`, `"unknown"`)
-	copied.write(state, []byte(older.Replace(string(copied.read(state)))))
+	copied.write(state, []byte(older.Replace(string(withoutChecksum(copied.read(state))))))
+}
+
+// withoutChecksum is one of the copier's JSON objects as version 0.3.0 writes it. A test can change its fields.
+func withoutChecksum(body []byte) []byte {
+	return regexp.MustCompile(`,"crc32c":"\w+"`).ReplaceAll(body, nil)
 }
 
 // Without its hint and its newest metadata file, the copy's table looks whole at the version before.
