@@ -77,7 +77,7 @@ func Open(c Config, o object.Options) (*remote.Store, error) {
 	api, err := minio.New(c.Host, &minio.Options{
 		Creds:      keys,
 		Secure:     c.Secure,
-		Transport:  transport,
+		Transport:  checkedListings{transport},
 		Region:     c.Region,
 		MaxRetries: 1,
 	})

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"thermocline/tiering/object"
@@ -340,8 +342,8 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 
 	for {
 		var page []object.Info
-		err := s.retry(ctx, "list", prefix, func(ctx context.Context, _ func(), _ int) (err error) {
-			page, err = s.c.ListPage(ctx, s.prefix+prefix, from, pageKeys)
+		err := s.retry(ctx, "list", prefix, func(ctx context.Context, touch func(), _ int) (err error) {
+			page, err = s.c.ListPage(touchingPerResponse(ctx, touch), s.prefix+prefix, from, pageKeys)
 			return err
 		})
 		if err != nil {
@@ -365,6 +367,21 @@ func (s *Store) ListInPages(ctx context.Context, prefix, after string, pageKeys 
 			return nil
 		}
 	}
+}
+
+// responsesPerPageMax bounds the responses that count as progress, so that a listing which never ends has a deadline too.
+const responsesPerPageMax = 10_000
+
+// touchingPerResponse makes each response count as progress. An adapter may need many for one page,
+// since S3 sends empty ones while it passes over deleted keys, and the next attempt would begin with the first.
+func touchingPerResponse(ctx context.Context, touch func()) context.Context {
+	var responses atomic.Int64
+
+	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: func() {
+		if responses.Add(1) <= responsesPerPageMax {
+			touch()
+		}
+	}})
 }
 
 func (s *Store) misordered(key, last string) error {
