@@ -132,9 +132,7 @@ type Finding struct {
 func Try(ctx context.Context, s Store) []Finding { return tryAllBut(ctx, s, "") }
 
 func tryAllBut(ctx context.Context, s Store, leftOut Need) []Finding {
-	var id [8]byte
-	_, _ = rand.Read(id[:]) // never fails
-	c := &check{ctx: ctx, s: s, prefix: SelfCheckPrefix + hex.EncodeToString(id[:]) + "/"}
+	c := newCheck(ctx, s)
 	defer c.cleanUp()
 	var found []Finding
 	for _, step := range []struct {
@@ -158,6 +156,15 @@ func tryAllBut(ctx context.Context, s Store, leftOut Need) []Finding {
 	return found
 }
 
+// CheckFresh tries NeedFresh alone, for a command whose outdated reads would cost records. It writes one small object, and deletes it.
+func CheckFresh(ctx context.Context, s Store) error {
+	c := newCheck(ctx, s)
+	defer c.cleanUp()
+
+	c.fresh()
+	return errors.Join(c.wrong...)
+}
+
 // check is one run.
 type check struct {
 	ctx    context.Context
@@ -165,6 +172,12 @@ type check struct {
 	prefix string
 	keys   []string // written so far
 	wrong  []error  // of the present step
+}
+
+func newCheck(ctx context.Context, s Store) *check {
+	var id [8]byte
+	_, _ = rand.Read(id[:]) // never fails
+	return &check{ctx: ctx, s: s, prefix: SelfCheckPrefix + hex.EncodeToString(id[:]) + "/"}
 }
 
 func (c *check) report(err error, format string, args ...any) {
@@ -328,7 +341,7 @@ func (c *check) parts() {
 // fresh repeats the same reads after each change of an object, so that a cache in front of the store shows.
 // Fences and the state of a copy are objects that appear, change and go under one name.
 func (c *check) fresh() {
-	const name = "changing"
+	const name = "changing.json" // Some caches go by the extension, and those objects have this one.
 
 	if !c.sees(name, nil, "it was never written") {
 		return
@@ -350,8 +363,20 @@ func (c *check) fresh() {
 	}
 }
 
-// sees reports unless HEAD, GET and LIST all find an object with a body, or none if that is nil.
+// freshReads is how often each read is sent. A cache may keep only what is asked for repeatedly, as with nginx's proxy_cache_min_uses.
+const freshReads = 5
+
+// sees reports unless HEAD, GET and LIST always find an object with a body, or none if that is nil.
 func (c *check) sees(name string, body []byte, after string) bool {
+	for range freshReads {
+		if !c.seesOnce(name, body, after) {
+			return false
+		}
+	}
+	return true
+}
+
+func (c *check) seesOnce(name string, body []byte, after string) bool {
 	key, got := c.prefix+name, make([]byte, len(checkBody))
 
 	info, headErr := c.s.Head(c.ctx, key)

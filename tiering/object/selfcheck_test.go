@@ -103,7 +103,10 @@ type caching struct {
 	missing bool
 	// seesPuts forgets an object when it is uploaded, as HTTP asks of a cache. A DELETE of many objects has another URL.
 	seesPuts bool
-	kept     map[string]response
+	// only is what a request must contain to be kept, and minUses how many such requests pass before.
+	only    string
+	minUses int
+	kept    map[string]response
 }
 
 type response struct {
@@ -113,7 +116,10 @@ type response struct {
 }
 
 func (c *caching) through(op, request string, ask func() response) response {
-	if op != c.op {
+	if op != c.op || !strings.Contains(request, c.only) {
+		return ask()
+	}
+	if c.minUses--; c.minUses >= 0 {
 		return ask()
 	}
 
@@ -166,7 +172,7 @@ func (c *caching) List(ctx context.Context, prefix, after string, fn func(object
 
 func TestACacheIsNamedAndKeepsNoBrokerFromStarting(t *testing.T) {
 	for _, op := range []string{"HEAD", "GET", "LIST"} {
-		for _, cache := range []caching{{}, {missing: true}, {seesPuts: true}} {
+		for _, cache := range []caching{{}, {missing: true}, {seesPuts: true}, {only: ".json"}, {only: "changing", minUses: 10}} {
 			cache.Store, cache.op, cache.kept = memory.New(memory.Options{}), op, map[string]response{}
 
 			if problems := object.SelfCheck(t.Context(), &cache); len(problems) > 0 {
@@ -181,5 +187,25 @@ func TestACacheIsNamedAndKeepsNoBrokerFromStarting(t *testing.T) {
 				t.Errorf("a cache for %s (missing objects: %v, sees PUTs: %v): expected it to be named, found %v", op, cache.missing, cache.seesPuts, problems)
 			}
 		}
+	}
+}
+
+func TestCheckFreshNamesACacheAndLeavesNothing(t *testing.T) {
+	store := memory.New(memory.Options{})
+	if err := object.CheckFresh(t.Context(), store); err != nil {
+		t.Errorf("expected a store without a cache to pass, found %v", err)
+	}
+
+	err := object.CheckFresh(t.Context(), &caching{Store: store, op: "LIST", missing: true, kept: map[string]response{}})
+	if err == nil || !strings.Contains(err.Error(), "turn off any cache") {
+		t.Errorf("expected the cache to be named, found %v", err)
+	}
+
+	err = store.List(t.Context(), "", "", func(i object.Info) bool {
+		t.Errorf("expected an empty store, found %s", i.Key)
+		return true
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

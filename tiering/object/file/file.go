@@ -324,6 +324,17 @@ func (s *Store) GetRange(ctx context.Context, key string, offset int64, p []byte
 	return n, nil
 }
 
+// ReadPlainFile returns the beginning of a file at the top of the directory that is no object, since another program has written it.
+func (s *Store) ReadPlainFile(name string, bytesMax int64) ([]byte, error) {
+	f, err := os.OpenInRoot(s.dir, name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+
+	return io.ReadAll(io.LimitReader(f, bytesMax))
+}
+
 // Head implements object.Store.
 func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 	f, size, crc, err := s.open(ctx, "head", key)
