@@ -2,6 +2,7 @@ package marker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,12 +34,44 @@ func Cluster(ctx context.Context, store object.Store) (id string, unmarked bool,
 	case err != nil:
 		return "", true, err
 	case len(ids) == 0:
-		return "", true, missing
+		return "", true, cmp.Or(CheckForm(ctx, store), missing)
 	case len(ids) > 1:
 		return "", true, fmt.Errorf("%s is missing or damaged, and there are objects of the clusters %s: move all but one cluster's folder away: %w",
 			format.MarkerKey, strings.Join(ids, ", "), ErrOtherStore)
 	}
 	return ids[0], true, nil
+}
+
+// markerFile is the marker's name in a directory, as package file has it.
+const markerFile = format.MarkerKey + ".o"
+
+// plainFiles is a store in a directory.
+type plainFiles interface {
+	ReadPlainFile(name string, bytesMax int64) ([]byte, error)
+}
+
+// CheckForm is for a store without a marker. It fails if a tool such as rclone has put a directory's files into
+// a bucket, or a bucket's objects into a directory. Such a place seems empty, and may be the last backup.
+func CheckForm(ctx context.Context, store object.Store) error {
+	if directory, ok := object.As[plainFiles](store); ok {
+		body, _ := directory.ReadPlainFile(format.MarkerKey, format.MarkerBytesMax) // What cannot be read is no marker.
+		if _, err := format.DecodeMarker(body); err == nil {
+			return fmt.Errorf("expected the files of a file:// store, found a bucket's objects that another tool has put there, such as %s: "+
+				"copy them into a bucket with that tool, and name that bucket", format.MarkerKey)
+		}
+		return nil
+	}
+
+	found := false
+	err := store.List(ctx, markerFile, "", func(i object.Info) bool {
+		found = i.Key == markerFile
+		return false
+	})
+	if found {
+		return fmt.Errorf("expected objects, found the files of a file:// store that another tool has put there, such as %s: "+
+			"copy them into a directory with that tool, and name that with file://", markerFile)
+	}
+	return err
 }
 
 // clustersIn lists the top folders of a store that have checkpoints or segments.

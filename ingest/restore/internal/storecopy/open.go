@@ -2,6 +2,7 @@ package storecopy
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,6 +55,9 @@ func (c *Copier) open(ctx context.Context) error {
 	mark, err := ReadUsed(ctx, c.o.From)
 	if errors.Is(err, marker.ErrMoved) {
 		return sourceMoved(err)
+	}
+	if errors.Is(err, object.ErrNotFound) {
+		err = cmp.Or(marker.CheckForm(ctx, c.o.From), err)
 	}
 	if errors.Is(err, object.ErrNotFound) {
 		return fmt.Errorf("the source %s has no %s: expected the store.url of a cluster; the destination stays as it is", c.o.From, format.MarkerKey)
