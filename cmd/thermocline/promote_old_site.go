@@ -12,6 +12,7 @@ import (
 	"thermocline/cmd/cli"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 )
 
 // again fences the old site of a promotion that has ended, and says what only that site has.
@@ -25,6 +26,13 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	}
 	if promotion.Old == nil {
 		return nil
+	}
+
+	// A cache would hide what the old site has uploaded last. The check writes, as the fence has.
+	if promotion.OldFenced && !p.dryRun {
+		if err := object.CheckFresh(ctx, promotion.Old); err != nil && !errors.Is(err, object.ErrDenied) && !errors.Is(err, object.ErrFull) {
+			return fmt.Errorf("--old-store: %w", err)
+		}
 	}
 
 	ends, err := restore.ReadEnds(ctx, promotion.Copy, promotion.Old)

@@ -5,10 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"thermocline/localstack/s3"
@@ -199,4 +202,49 @@ func TestASecondSiteSkipsTheOffsetsOfTheOneThatItsFileNames(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &report); err != nil || report.Skipped < firstSkip/2 {
 		t.Errorf("restore: expected a skip of about %d, found %d and %v", firstSkip, report.Skipped, err)
 	}
+}
+
+// cachingListings repeats its first response to each listing.
+func cachingListings(store http.Handler) http.HandlerFunc {
+	var kept sync.Map
+
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("list-type") {
+			store.ServeHTTP(w, r)
+			return
+		}
+
+		fresh := httptest.NewRecorder()
+		store.ServeHTTP(fresh, r)
+		first, _ := kept.LoadOrStore(r.URL.String(), fresh)
+
+		response := first.(*httptest.ResponseRecorder)
+		maps.Copy(w.Header(), response.Header())
+		w.WriteHeader(response.Code)
+		_, _ = w.Write(response.Body.Bytes())
+	}
+}
+
+func TestTheOldSiteIsNeitherComparedNorGivenUpThroughACache(t *testing.T) {
+	site := startSiteWithARecord(t)
+	defer site.stop(t)
+
+	copied := "file://" + t.TempDir()
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+	mustCLI(t, "", "promote", "--store", copied, "--force")
+
+	front := httptest.NewServer(cachingListings(habits.New(site.server, habits.Habits{})))
+	defer front.Close()
+	cached := "minio://" + front.Listener.Addr().String() + "/thermocline/cluster"
+
+	for _, command := range [][]string{
+		{"promote", "--store", copied, "--old-store", cached},
+		{"store", "copy", "--from", copied, "--to", cached, "--discard-old-records"},
+	} {
+		if _, err := execute(t, "", command...); err == nil || !strings.Contains(err.Error(), "turn off any cache") {
+			t.Errorf("%s: expected the cache to be named, found %v", command, err)
+		}
+	}
+
+	mustCLI(t, "", "promote", "--store", copied, "--old-store", site.bucket)
 }

@@ -52,6 +52,11 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		return nil, false, err
 	}
 
+	// A cache would hide what the old site has uploaded last.
+	if err := object.CheckFresh(ctx, o.To); err != nil {
+		return nil, false, fmt.Errorf("the destination %s: %w", o.To, err)
+	}
+
 	if !h.Final() {
 		h = h.Next(storecopy.Replaced, o.From.String())
 		h.Beyond = presentBeyond(ctx, o.From, o.Say)

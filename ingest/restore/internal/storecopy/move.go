@@ -117,8 +117,20 @@ func GiveUp(ctx context.Context, old object.Store) error {
 		return fmt.Errorf("the old store %s: a `thermocline store move` that still runs could not be told to end. Keep both stores: %w", old, err)
 	}
 
+	if err := checkUncached(ctx, old); err != nil {
+		return fmt.Errorf("whether the cluster has moved is not known. Keep both stores: %w", err)
+	}
+
 	// A run that has looked just before has begun its pause by now.
 	return checkStays(ctx, old)
+}
+
+// checkUncached refuses an address behind a cache, whose listings would hide the last segments and the steps of the move.
+func checkUncached(ctx context.Context, old object.Store) error {
+	if err := object.CheckFresh(ctx, old); err != nil {
+		return fmt.Errorf("the old store %s: %w", old, err)
+	}
+	return nil
 }
 
 // checkStays ends any pause, and fails unless the cluster is in the store then.
@@ -228,6 +240,9 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	}
 	if err := m.checkMayPause(ctx); err != nil {
 		return err
+	}
+	if err := checkUncached(ctx, m.o.From); err != nil {
+		return fmt.Errorf("nothing was moved: %w", err)
 	}
 
 	if m.inherited = there.State == marker.Filling && there.Cluster == m.cluster; !m.inherited {
