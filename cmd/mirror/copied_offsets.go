@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/cli"
 )
@@ -257,6 +258,64 @@ func (s *survey) checkSetBack(groups []group) {
 			}
 		}
 	}
+}
+
+// renewNoted is renewCopies without the source, for some sorted topics. Only the notes tell the copies then.
+// The applications have no other cluster left, so a failure is only worth a warning.
+func (n *notes) renewNoted(ctx context.Context, details kadm.TopicDetails, topics []string) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	var failed troubles
+	listed, err := n.target.ListGroups(ctx)
+	failed.add(err, "the target's groups")
+
+	renewable := slices.DeleteFunc(listed.Groups(), func(name string) bool {
+		_, noted := listed[copiesPrefix+name]
+		return !noted || !n.groups.matches(name) || hasMembers(listed[name])
+	})
+
+	var commits errgroup.Group
+	commits.SetLimit(commitsAtOnce)
+	for _, name := range renewable {
+		commits.Go(func() error {
+			failed.add(n.renewGroup(ctx, name, details, topics), "group %q", name)
+			return nil
+		})
+	}
+	_ = commits.Wait() // The list has their errors.
+
+	if err := errors.Join(failed.first()...); err != nil {
+		n.say.line("warning: some offsets expire offsets.retention.minutes after they were copied, so start their consumers soon: %v", err)
+	}
+}
+
+// renewGroup leaves out a group that has committed here. Its consumers may be running, and would be set back.
+func (n *notes) renewGroup(ctx context.Context, group string, details kadm.TopicDetails, topics []string) error {
+	fetched := n.target.FetchManyOffsets(ctx, group, copiesPrefix+group)
+	ours, noted := fetched[group], fetched[copiesPrefix+group]
+	if err := cmp.Or(fetchError(ours), fetchError(noted)); err != nil {
+		return err
+	}
+
+	var copies kadm.Offsets
+	for _, o := range ours.Fetched.Sorted() {
+		_, opens := slices.BinarySearch(topics, o.Topic)
+		if _, hasNote := noted.Fetched.Lookup(o.Topic, o.Partition); !opens || !hasNote || o.At < 0 {
+			continue
+		}
+		if !isCopy(o.Offset, noted.Fetched) {
+			return nil
+		}
+
+		o.TopicID = details[o.Topic].ID
+		copies.Add(o.Offset)
+	}
+
+	if len(copies) == 0 {
+		return nil
+	}
+	return n.target.commitAgain(ctx, group, copies)
 }
 
 // forgetCopies deletes those groups' offsets in topics that have been cut over, and the groups that have no others.

@@ -367,6 +367,8 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	if err := m.pinInherited(ctx, s); err != nil {
 		return err
 	}
+	m.notes.renewNoted(ctx, all.Topics, topics)
+
 	for _, name := range topics {
 		if err := m.abortOpen(ctx, name, mirrors[name]); err != nil {
 			return err

@@ -492,13 +492,19 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 		}
 
 		commits.Go(func() error {
-			// A group that has got members meanwhile keeps its offsets by itself.
-			err := m.target.CommitAllOffsets(ctx, g.name, copies)
-			if err != nil && !errors.Is(err, kerr.UnknownMemberID) {
+			if err := m.target.commitAgain(ctx, g.name, copies); err != nil {
 				return fmt.Errorf("committing for group %q in the target (nothing was cut over: run the same command again): %w", g.name, err)
 			}
 			return nil
 		})
 	}
 	return commits.Wait()
+}
+
+// commitAgain leaves a group alone that has got members meanwhile. That keeps its offsets by itself.
+func (c *cluster) commitAgain(ctx context.Context, group string, offsets kadm.Offsets) error {
+	if err := c.CommitAllOffsets(ctx, group, offsets); !errors.Is(err, kerr.UnknownMemberID) {
+		return err
+	}
+	return nil
 }
