@@ -158,7 +158,7 @@ func (m cuttingOver) checkFirst(ctx context.Context) error {
 	for left := attempts; ; left-- {
 		r, err := m.run(ctx, false, func(r *round) bool { return r.whole })
 		if err != nil {
-			return err
+			return m.withLackingRights(ctx, err)
 		}
 
 		m.checkRights(ctx, r)
@@ -343,7 +343,7 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	}
 	mirrors, err := m.target.mirrorsAmong(ctx, slices.DeleteFunc(all.Topics.Names(), func(name string) bool { return !m.chosen(all.Topics[name]) }))
 	if err != nil {
-		return err
+		return m.withLackingRights(ctx, err)
 	}
 	topics := slices.Sorted(maps.Keys(mirrors))
 	if len(topics) == 0 {

@@ -94,7 +94,10 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 		for _, name := range some {
 			_, listed := from[name]
-			if !listed && isDenied(fetchError(ours[name])) { // It is another application's.
+			if isDenied(fetchError(ours[name])) {
+				if listed { // Else it is another application's.
+					s.add(fmt.Errorf("%w: %w", lacksInTarget(kadm.OpRead), fetchError(ours[name])), "offsets of group %q", name)
+				}
 				continue
 			}
 

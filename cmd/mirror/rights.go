@@ -43,6 +43,25 @@ func (m *mirror) checkRights(ctx context.Context, r *round) {
 	m.checkHiddenGroups(ctx, &r.survey, r.groups)
 }
 
+// withLackingRights adds them to a failure that came before they were checked. A right brings that to describe
+// with it, so its lack mostly stops the first look at the target, and that refusal names neither right nor topic.
+func (m *mirror) withLackingRights(ctx context.Context, failure error) error {
+	if !errors.Is(failure, kerr.TopicAuthorizationFailed) && !errors.Is(failure, kerr.ClusterAuthorizationFailed) {
+		return failure
+	}
+
+	var lacking troubles
+	lacking.add(m.target.checkAlterRight(ctx), "the cluster")
+
+	listed, err := m.target.ListTopics(kadm.WithAuthorizedOps(ctx))
+	chosen := slices.DeleteFunc(listed.Names(), func(name string) bool { return !m.chosen(listed[name]) })
+	moved, movedErr := m.target.movedAmong(ctx, chosen)
+	if cmp.Or(err, movedErr) == nil {
+		m.target.checkTopicRights(ctx, &lacking, slices.DeleteFunc(chosen, func(name string) bool { return slices.Contains(moved, name) }))
+	}
+	return errors.Join(failure, errors.Join(lacking.first()...))
+}
+
 // checkHiddenGroups notes the rights without which Kafka may list only some groups, and not say so.
 func (m *mirror) checkHiddenGroups(ctx context.Context, s *survey, groups []group) {
 	var lacking []string

@@ -1,0 +1,44 @@
+package mirror
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// Such a user also lacks what the right implies, and so fails before the check of rights.
+func TestARightThatWasNeverGrantedIsNamed(t *testing.T) {
+	t.Parallel()
+	source := withGroups(t, nil, []time.Duration{0}, map[string]int64{"g": 1})
+
+	for says, c := range map[string]struct {
+		resource *kadm.ACLBuilder
+		granted  []kadm.ACLOperation
+		forced   bool
+	}{
+		"topic t: the target's user lacks [ALTER_CONFIGS]": {kadm.NewACLs().Topics("t"), []kadm.ACLOperation{kadm.OpRead, kadm.OpWrite}, true},
+		"topic t: the target's user lacks [READ]":          {kadm.NewACLs().Topics("t"), []kadm.ACLOperation{kadm.OpWrite, kadm.OpAlterConfigs}, true},
+		`group "g": the target's user lacks READ`:          {kadm.NewACLs().Groups("g"), []kadm.ACLOperation{kadm.OpDescribeConfigs}, false},
+		"the cluster: the target's user lacks ALTER":       {kadm.NewACLs().Clusters(), []kadm.ACLOperation{kadm.OpDescribeConfigs}, true},
+	} {
+		target := startBrokerWith(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+		must(t, newTestMirror(t, source, target, "t", "g").catchUp(t.Context()))
+		allowOnly(t, target, c.resource, c.granted...)
+
+		m := newTestMirror(t, source, target, "t", "g")
+		m.ACLs = true
+		if err := (cuttingOver{m}).checkFirst(t.Context()); !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("expected %q, found %v", says, err)
+		}
+
+		if !c.forced {
+			continue
+		}
+		if err := m.abandonSource(t.Context()); !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("with --force: expected %q, found %v", says, err)
+		}
+	}
+}
