@@ -165,7 +165,8 @@ func (n *notes) warnOfDenied() {
 
 		n.warned = true
 		n.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
-			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses", copiesPrefix)
+			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses. "+
+			"If another user has made such groups, delete them before the cut-over: they go out of date, and can let that group pass", copiesPrefix)
 	}
 }
 
