@@ -81,25 +81,14 @@ func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positio
 
 // checkAges returns what retention.ms means for the groups at some ascending offsets.
 func (m *mirror) checkAges(ctx context.Context, p *pair, offsets []int64, first kadm.ListedOffset) map[int64]error {
-	// As under compaction, no young batch may vouch for those behind it: another group has read it.
-	strict := *p
-	strict.compacted = true
-	shared := p.compacted || len(offsets) > 1 && p.retentionBytes != noLimit
-
 	failures := map[int64]error{}
-	var ahead []int64 // The next expired records, by the strict rule.
+	var expired []int64
+	var err error
+	reached := int64(-1)
 
 	for _, next := range offsets {
-		var err error
-		if shared && (len(ahead) == 0 || ahead[0] < next) {
-			if ahead, err = m.expiredFrom(ctx, &strict, next, first); err == nil && len(ahead) == 0 {
-				break
-			}
-		}
-
-		expired := ahead
-		if !p.compacted {
-			expired, err = m.expiredFrom(ctx, p, next, first)
+		if next > reached || err != nil { // A search also holds for the groups that it has passed.
+			expired, reached, err = m.expiredFrom(ctx, p, next, first)
 		}
 
 		if failures[next] = err; len(expired) > 0 {
@@ -111,16 +100,17 @@ func (m *mirror) checkAges(ctx context.Context, p *pair, offsets []int64, first 
 }
 
 // expiredFrom returns the first records from next on that the source has, and that retention.ms can delete here.
-func (m *mirror) expiredFrom(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) ([]int64, error) {
+// reached is the offset at which the search has ended.
+func (m *mirror) expiredFrom(ctx context.Context, p *pair, next int64, first kadm.ListedOffset) (expired []int64, reached int64, _ error) {
 	// An expired record is safe only behind one that is sure to stay. retention.bytes may take any that the group has read.
 	shielded := first.Offset <= next && p.stopsRetention(first.Timestamp) && p.retentionBytes == noLimit
 	if p.retentionMillis == noLimit || shielded {
-		return nil, nil
+		return nil, next, nil
 	}
 
 	undatedToo, err := m.target.followsExpired(ctx, p, next, first)
 	if err != nil {
-		return nil, err
+		return nil, next, err
 	}
 	return p.findExpired(ctx, m.source.glance(&p.from, next, p.to.end), undatedToo)
 }
@@ -223,13 +213,16 @@ func (c *cluster) nearestHasExpired(ctx context.Context, p *pair, young, next in
 
 // findExpired returns the offsets of expired records in the first batch that has any, unless retention stops before it.
 // It goes by records, since compaction may take the younger ones out of a batch.
-func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) (expired []int64, _ error) {
+func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) (expired []int64, reached int64, _ error) {
 	next := unread.read.offset
 
 	for len(expired) == 0 {
 		b, err := unread.find(ctx, func(b batch.Batch) bool { return hasRecordsFrom(b, next) })
-		if b == nil || p.stopsRetention(b.MaxTimestamp()) {
-			return nil, err
+		if b == nil {
+			return nil, math.MaxInt64, err
+		}
+		if p.stopsRetention(b.MaxTimestamp()) {
+			return nil, b.BaseOffset(), nil
 		}
 
 		err = batch.Iterate(b, func(r batch.Record) bool {
@@ -240,10 +233,10 @@ func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) 
 			return true
 		})
 		if err != nil {
-			return nil, err
+			return nil, next, err
 		}
 	}
-	return expired, nil
+	return expired, expired[0], nil
 }
 
 // hasRecordsFrom tells whether a consumer that is at offset gets anything of b.
@@ -290,10 +283,6 @@ func (m *mirror) checkSizeOfKeys(ctx context.Context, p *pair) error {
 
 // exceedsSize tells whether what follows b in the target is enough for retention.bytes, so that b may go.
 func (c *cluster) exceedsSize(ctx context.Context, p *pair, b batch.Batch) (bool, error) {
-	if p.retentionBytes == noLimit {
-		return false, nil
-	}
-
 	rest := cursor{c, read{log: &p.to, offset: b.LastOffset() + 1}, p.to.end}
 	bytes, err := rest.size(ctx, p.retentionBytes, batch.HeaderLen)
 	return err == nil && bytes >= p.retentionBytes, err

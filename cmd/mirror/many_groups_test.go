@@ -47,6 +47,8 @@ func TestGroupsThatAreRefusedDoNotHaveEachBacklogRead(t *testing.T) {
 		"expired-in-between":      {hour, 1 << 30, false, []int{90}, 90, 90},
 		"expired-among-the-keys":  {hour, noLimit, true, []int{70, 90}, 0, 90},
 		"expired-and-beyond-size": {hour, 79.5 * (recordBytes + 70), false, []int{0, 1, 20}, 0, 20},
+		"undated":                 {hour, noLimit, false, []int{90}, 0, 90},
+		"undated-within-the-size": {hour, 1 << 30, false, nil, -1, -1},
 	} {
 		t.Run(topic, func(t *testing.T) {
 			var read fetched
@@ -61,6 +63,8 @@ func TestGroupsThatAreRefusedDoNotHaveEachBacklogRead(t *testing.T) {
 				at := time.Now()
 				if slices.Contains(c.expired, i) {
 					at = at.Add(-2 * time.Hour)
+				} else if strings.HasPrefix(topic, "undated") && i < 90 {
+					at = time.UnixMilli(-1)
 				} else if first.Offset < 0 {
 					first = kadm.ListedOffset{Offset: int64(i), Timestamp: at.UnixMilli()}
 				}
