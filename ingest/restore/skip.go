@@ -97,11 +97,11 @@ func automaticSkip(ctx context.Context, p *Plan, o *Options, ends map[partition.
 		if used.beyond <= beyondAll(p) {
 			used.beyond = 0
 		}
-		return used.aheadOf(ends) + OffsetsToSkip(p.CompleteUntil), nil
+		return used.aheadOf(ends) + OffsetsToSkip(lostSince(p)), nil
 	}
 
 	// The cluster may have run on for long after it was replaced. Its successor has written since then.
-	room := OffsetsToSkip(p.CompleteUntil)
+	room := OffsetsToSkip(lostSince(p))
 	if !used.since.IsZero() {
 		room = max(room, OffsetsToSkip(used.since))
 	}
@@ -115,6 +115,19 @@ func automaticSkip(ctx context.Context, p *Plan, o *Options, ends map[partition.
 	cluster, err := metadata.CutCluster(cutRows(p.newest))
 	seconds := int64(max(time.Since(cluster.Created), 0) / time.Second)
 	return count + min(2*skipLeast+seconds*skipPerSecond, SkipMax), err
+}
+
+// lostSince is Plan.CompleteUntil, unless the store's or the copier's clock shows that the cluster's was ahead.
+// The skip would not grow before that time has come, so two promotions would give out the same offsets.
+func lostSince(p *Plan) time.Time {
+	since := p.CompleteUntil.UnixMilli()
+	if stored := p.history.Cuts[0].StoredUnixMilli; stored > 0 {
+		since = min(since, stored)
+	}
+	if p.Copy != nil {
+		since = min(since, p.Copy.AsOf.UnixMilli())
+	}
+	return time.UnixMilli(since)
 }
 
 // KnowSequenceGaps tells whether brokers find a duplicate from a producer that may jump ahead
