@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"slices"
 	"time"
 
 	"thermocline/metadata"
@@ -47,11 +48,19 @@ func expired(stored, written []int64, since, window, exact time.Duration) (over 
 	now := stored[len(stored)-1] + since.Milliseconds()
 	apart := func(a, b int) int64 { return max(stored[b]-stored[a], written[b]-written[a], written[a]-written[b]) }
 
+	// One from a clock that was far ahead would stay until that time has come. It is no younger than the next.
+	latest := slices.Clone(stored)
+	for i := len(latest) - 2; i >= 0; i-- {
+		if latest[i] > now {
+			latest[i] = latest[i+1]
+		}
+	}
+
 	before := -1
 	for i := range len(stored) - 1 {
 		age := now - stored[i]
 		switch {
-		case now-stored[i+1] > window.Milliseconds():
+		case now-latest[i+1] > window.Milliseconds():
 		case before >= 0 && age > exact.Milliseconds() && apart(before, i+1) < age/thinner:
 		default:
 			before = i

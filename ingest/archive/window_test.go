@@ -73,3 +73,16 @@ func TestProgress(t *testing.T) {
 		t.Errorf("what a cut has is still told: since %v", since)
 	}
 }
+
+// They would keep all that they refer to, erased records too, until that time has come.
+func TestCutsFromAClockThatWasAheadExpire(t *testing.T) {
+	year := (365 * 24 * time.Hour).Milliseconds()
+	stored := []int64{0, year, year + 1000, 3000}
+
+	if over := expired(stored, stored, 59*time.Minute, time.Hour, time.Hour); over != nil {
+		t.Errorf("expected all to stay for an hour, found %v over", over)
+	}
+	if over := expired(stored, stored, 61*time.Minute, time.Hour, time.Hour); !slices.Equal(over, []int{0, 1, 2}) {
+		t.Errorf("expected all but the newest to be over, found %v", over)
+	}
+}

@@ -387,6 +387,11 @@ func (r *round) plan(began time.Time) {
 	r.next.CheckpointAt = time.UnixMilli(newest.UnixMilli).UTC()
 	r.apart = r.last == nil || r.last.Owner != newest.Owner
 
+	// If the source's clock was set back, checkpoints that have long been thinned out would count as recent.
+	if !r.apart && r.last.CheckpointAt.Sub(r.next.CheckpointAt).Milliseconds() > r.recentMilli()/2 {
+		r.next.Since = newest.Number
+	}
+
 	add := func(id uint32) {
 		if _, known := shards[id]; !known {
 			shards[id] = Reach{Index: partition.BootstrapIndex}

@@ -21,6 +21,8 @@ const (
 	sweepsPerKeep = 4
 	// exactFor is how long all checkpoints stay. A restore judges transactions by those of the last hour.
 	exactFor = archive.ExactInCopy
+	// jumpLeast is the smallest step that counts as a jump of the source's clock. It is above a running cluster's pauses between checkpoints.
+	jumpLeast = 30 * time.Minute
 	// sweepFor is the time after which a round of Follow sweeps no further shard.
 	sweepFor = 2 * time.Second
 )
@@ -135,11 +137,9 @@ func (c *Copier) readHeads(ctx context.Context) (cuts []*format.Cut, err error) 
 // expire deletes the checkpoints that were replaced more than Keep before the newest, and thins out
 // the older ones as a cluster does. It returns the rest.
 func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format.Cut, err error) {
-	// A source whose clock runs ahead must not expire everything.
-	now := time.Now().UnixMilli()
-	times := make([]int64, len(cuts))
-	for i, cut := range cuts {
-		times[i] = min(cut.UnixMilli, now)
+	times, besideJump, err := c.checkpointTimes(ctx, cuts)
+	if err != nil {
+		return nil, fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
 	over := archive.Expired(times, c.o.Keep, exactFor)
 
@@ -151,7 +151,7 @@ func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format
 
 		goes := slices.Contains(over, i)
 		if goes && thinned {
-			goes = !endsPoint && !c.sweeper.thinning.Spares(ctx, c.o.To, c.cluster, kept[len(kept)-1].Number, cut.Number, cuts[i+1].Number)
+			goes = !endsPoint && !besideJump[i] && !c.sweeper.thinning.Spares(ctx, c.o.To, c.cluster, kept[len(kept)-1].Number, cut.Number, cuts[i+1].Number)
 		}
 
 		if goes {
@@ -172,6 +172,58 @@ func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format
 	// The next round writes the shorter list.
 	c.state.Points = slices.DeleteFunc(c.state.Points, func(p Point) bool { return p.Checkpoint < kept[0].Number })
 	return kept, nil
+}
+
+// checkpointTimes returns the times from which the checkpoints' ages count, in Unix ms. A source whose clock runs
+// ahead, or jumps forward, must not expire everything. Only the two checkpoints beside a jump tell of it.
+func (c *Copier) checkpointTimes(ctx context.Context, cuts []*format.Cut) (times []int64, besideJump map[int]bool, _ error) {
+	now := time.Now().UnixMilli()
+	times, besideJump = make([]int64, len(cuts)), map[int]bool{}
+
+	jumped, next := int64(0), now
+	for i, cut := range slices.Backward(cuts) {
+		// One from the future is no younger than the next.
+		if at := cut.UnixMilli + jumped; at <= now {
+			next = at
+		}
+		times[i] = next
+		if i == 0 {
+			break
+		}
+
+		jump, err := c.jumpBetween(ctx, cuts[i-1], cut)
+		if err != nil {
+			return nil, nil, err
+		}
+		if jump > 0 {
+			jumped += jump
+			besideJump[i-1], besideJump[i] = true, true
+		}
+	}
+	return times, besideJump, nil
+}
+
+// jumpBetween returns by how many ms the source's clock has jumped forward from one checkpoint to the next, or 0.
+// If the cluster was only down, they have also arrived in the copy that far apart.
+func (c *Copier) jumpBetween(ctx context.Context, earlier, later *format.Cut) (int64, error) {
+	written := later.UnixMilli - earlier.UnixMilli
+	if written < jumpLeast.Milliseconds() || later.Number != earlier.Number+1 || later.Owner != earlier.Owner {
+		return 0, nil
+	}
+
+	first, err := c.o.To.Head(ctx, format.CutKey(c.cluster, earlier.Number))
+	if err != nil {
+		return 0, err
+	}
+	second, err := c.o.To.Head(ctx, format.CutKey(c.cluster, later.Number))
+	if err != nil {
+		return 0, err
+	}
+
+	if jump := written - max(second.ModifiedUnixMilli-first.ModifiedUnixMilli, 0); jump >= jumpLeast.Milliseconds() {
+		return jump, nil
+	}
+	return 0, nil
 }
 
 // sweepShard deletes a shard's objects that no kept checkpoint needs.
