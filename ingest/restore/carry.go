@@ -163,7 +163,7 @@ func (p *Plan) silence(ctx context.Context, o *Options, now time.Time, quiet tim
 		return err
 	}
 	newest := slices.MaxFunc(last, func(a, b object.Info) int { return cmp.Compare(a.ModifiedUnixMilli, b.ModifiedUnixMilli) })
-	wait := quiet - now.Sub(time.UnixMilli(newest.ModifiedUnixMilli))
+	wait := quiet - max(now.Sub(time.UnixMilli(newest.ModifiedUnixMilli)), 0) // The store's clock may have been set back.
 	if wait <= 0 {
 		return nil
 	}
