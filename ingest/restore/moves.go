@@ -3,6 +3,8 @@ package restore
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -110,12 +112,29 @@ func unused(ctx context.Context, store object.Store, cluster string, id metadata
 }
 
 // FirstOfAdded is First for a shard that was added to a running cluster.
-func FirstOfAdded(ctx context.Context, store object.Store, cluster string, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
+func FirstOfAdded(ctx context.Context, store object.Store, info metadata.ClusterInfo, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
 	if newest.Index != 0 {
 		return shard.First{}, nil
 	}
-	if err := unused(ctx, store, cluster, id); err != nil {
+	if err := unused(ctx, store, info.ID, id); err != nil {
 		return shard.First{}, errors.New(err.Error()) // nothing of this is damage to the broker's own directory
 	}
-	return shard.EmptyFirst(partition.NewSet(partition.Options{Shard: uint32(id)})), nil
+
+	set := partition.NewSet(partition.Options{Shard: uint32(id)})
+	if info.Restored.Cut != 0 {
+		if err := set.Outlive(firstProducerID(info.Owner)); err != nil {
+			return shard.First{}, err
+		}
+	}
+	return shard.EmptyFirst(set), nil
+}
+
+// firstProducerID is where a shard that is added to a restored cluster begins to count. Another life may have added one
+// with the same number, of which the store knows nothing, and its producers may go on here. Two producers with one id
+// lose records as each other's duplicates. All replicas must begin alike, so the life's random name decides.
+func firstProducerID(owner string) int64 {
+	const least = 1 << 38 // a quarter of a shard's ids
+
+	sum := sha256.Sum256([]byte(owner))
+	return least + int64(binary.LittleEndian.Uint64(sum[:])%least)
 }
