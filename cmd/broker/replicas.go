@@ -105,7 +105,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 		First: func(ctx context.Context, id metadata.ShardID) (shard.First, error) {
 			newest, _ := b.view.SnapshotPointer(id)
 			if row := b.view.Cluster().Shard(id); row != nil && row.Added {
-				return restore.FirstOfAdded(ctx, b.uploads, b.view.Cluster().Info, id, newest)
+				return restore.FirstOfAddedTo(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 			}
 			return restore.First(ctx, b.uploads, b.view.Cluster().Info, id, newest)
 		},

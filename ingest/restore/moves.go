@@ -111,8 +111,13 @@ func unused(ctx context.Context, store object.Store, cluster string, id metadata
 	return cmp.Or(used, err)
 }
 
-// FirstOfAdded is First for a shard that was added to a running cluster.
-func FirstOfAdded(ctx context.Context, store object.Store, info metadata.ClusterInfo, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
+// FirstOfAdded is FirstOfAddedTo for a cluster that was never restored.
+func FirstOfAdded(ctx context.Context, store object.Store, cluster string, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
+	return FirstOfAddedTo(ctx, store, metadata.ClusterInfo{ID: cluster}, id, newest)
+}
+
+// FirstOfAddedTo is First for a shard that was added to a running cluster.
+func FirstOfAddedTo(ctx context.Context, store object.Store, info metadata.ClusterInfo, id metadata.ShardID, newest metadata.SnapshotPointer) (shard.First, error) {
 	if newest.Index != 0 {
 		return shard.First{}, nil
 	}
@@ -132,6 +137,8 @@ func FirstOfAdded(ctx context.Context, store object.Store, info metadata.Cluster
 // firstProducerID is where a shard that is added to a restored cluster begins to count. Another life may have added one
 // with the same number, of which the store knows nothing, and its producers may go on here. Two producers with one id
 // lose records as each other's duplicates. All replicas must begin alike, so the life's random name decides.
+//
+// A replica of 0.3.0 begins at 0. It counts on by the same steps, so no id is given out twice within the life.
 func firstProducerID(owner string) int64 {
 	const least = 1 << 38 // a quarter of a shard's ids
 

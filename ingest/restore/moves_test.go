@@ -11,7 +11,7 @@ import (
 // A site grows after its last copy and is lost. The promoted site grows too, and its new shard gets the same number.
 func TestAddedShardsOfTwoLivesShareNoProducerIDs(t *testing.T) {
 	firstIn := func(info metadata.ClusterInfo) int64 {
-		first, err := FirstOfAdded(t.Context(), memory.New(memory.Options{}), info, 7, metadata.SnapshotPointer{})
+		first, err := FirstOfAddedTo(t.Context(), memory.New(memory.Options{}), info, 7, metadata.SnapshotPointer{})
 		if err != nil {
 			t.Fatal(err)
 		}
