@@ -95,10 +95,10 @@ type Buckets interface {
 	CreateBucket(ctx context.Context) error
 }
 
-// Uploads is what adapters with multipart uploads offer beyond Store: to get
-// rid of what a crash has left half uploaded, which is listed nowhere else and
-// costs money. Aborting another broker's upload under way fails that upload,
-// so age must be longer than any.
+// Uploads is what adapters with multipart uploads or temporary files offer beyond Store:
+// to get rid of what a crash has left half uploaded, which is listed nowhere else, costs
+// money, and keeps erased records. Aborting another broker's upload under way fails that
+// upload, so age must be longer than any.
 type Uploads interface {
 	AbortUploads(ctx context.Context, age time.Duration) (int, error)
 }

@@ -26,7 +26,8 @@
 // fsynced in its parent), gives the file its name by rename (by link when
 // create-only: that fails if the name is taken), and fsyncs the folder. After
 // a crash the name has the whole old object, or the whole new one. What is
-// left in .uploads is removed when the store is opened, once it is a day old.
+// left in .uploads is removed when the store is opened, once it is a day old,
+// and by AbortUploads.
 //
 // A folder that is a symbolic link has an .uploads of its own, since it may be on
 // another disk. Each Put there removes what is a day old.

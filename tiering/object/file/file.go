@@ -68,7 +68,8 @@ func Open(dir string) (*Store, error) {
 		}
 	}
 	s.durable[dir] = true
-	return s, removeStale(filepath.Join(dir, uploads))
+	_, err = removeStale(filepath.Join(dir, uploads), staleAfter)
+	return s, err
 }
 
 // OpenExisting uses a directory that exists. Opening writes nothing, so read access is enough.
@@ -135,26 +136,35 @@ func (s *Store) beginUpload(name string) (*os.File, error) {
 		if err := s.makeSubfolder(folder); err != nil {
 			return nil, err
 		}
-		if err := removeStale(folder); err != nil {
+		if _, err := removeStale(folder, staleAfter); err != nil {
 			return nil, err
 		}
 	}
 	return os.CreateTemp(folder, "put-*")
 }
 
-func removeStale(folder string) error {
+// AbortUploads implements object.Uploads. What a crash has left is too young to go when the program starts again.
+func (s *Store) AbortUploads(_ context.Context, age time.Duration) (int, error) {
+	if !s.hasUploads {
+		return 0, nil
+	}
+	return removeStale(filepath.Join(s.dir, uploads), age)
+}
+
+func removeStale(folder string, age time.Duration) (removed int, _ error) {
 	left, err := os.ReadDir(folder)
 	if err != nil {
-		return fmt.Errorf("object directory: %w", err)
+		return 0, fmt.Errorf("object directory: %w", err)
 	}
 	for _, e := range left {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > age {
 			if err := os.Remove(filepath.Join(folder, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("object directory: stale upload: %w", err)
+				return removed, fmt.Errorf("object directory: stale upload: %w", err)
 			}
+			removed++
 		}
 	}
-	return nil
+	return removed, nil
 }
 
 // Put implements object.Store.

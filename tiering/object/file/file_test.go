@@ -112,6 +112,26 @@ func TestOpenRemovesOldUploadsOnly(t *testing.T) {
 	}
 }
 
+func TestAnOpenStoreAbortsUploadsThatHaveGrownOld(t *testing.T) {
+	s := open(t, t.TempDir())
+	old, young, before := filepath.Join(s.dir, uploads, "put-old"), filepath.Join(s.dir, uploads, "put-young"), time.Now().Add(-2*time.Hour)
+	if err := errors.Join(os.WriteFile(old, nil, 0o600), os.WriteFile(young, nil, 0o600), os.Chtimes(old, before, before)); err != nil {
+		t.Fatal(err)
+	}
+
+	aborter, ok := object.As[object.Uploads](s)
+	if !ok {
+		t.Fatal("expected a directory to offer object.Uploads")
+	}
+	if n, err := aborter.AbortUploads(t.Context(), time.Hour); n != 1 || err != nil {
+		t.Errorf("expected 1 upload to be aborted, found %d and %v", n, err)
+	}
+
+	if left, err := filepath.Glob(filepath.Join(s.dir, uploads, "*")); err != nil || !slices.Equal(left, []string{young}) {
+		t.Errorf("expected only %s to stay, found %v and %v", young, left, err)
+	}
+}
+
 func TestDamagedTrailers(t *testing.T) {
 	s := open(t, t.TempDir())
 	objecttest.Put(t, s, "x", []byte("body"))

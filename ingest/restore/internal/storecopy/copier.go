@@ -23,6 +23,13 @@ const (
 // attemptsMax bounds how often a round goes on with a newer checkpoint. It says so after attemptsQuiet.
 const attemptsMax, attemptsQuiet = 100, 3
 
+const (
+	// abortEvery is the pause between two looks for uploads that were cut off, and abortWithin bounds one.
+	abortEvery, abortWithin = time.Hour, 30 * time.Second
+	// abortAge is how old such an upload must be: longer than any takes, since `--verify` may run beside the copier.
+	abortAge = 24 * time.Hour
+)
+
 var (
 	// ErrRefused is wrapped by the errors that no later round overcomes.
 	ErrRefused = errors.New("nothing more is copied")
@@ -88,6 +95,8 @@ type Copier struct {
 	following bool
 	// warnedOfStore tells that the operator has heard that the copy cannot be promoted where it is.
 	warnedOfStore bool
+	// aborted is when the copy was last searched for uploads that were cut off.
+	aborted time.Time
 
 	sweeper sweeper
 }
@@ -151,6 +160,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 			return false, err
 		}
 	}
+	abortUploads(ctx, c)
 
 	r := &round{Copier: c, last: c.state.Newest(), isRepeated: c.following && !opened}
 	if err := r.readCheckpoints(ctx); err != nil {
@@ -211,6 +221,22 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return news, nil
 	}
 	return news, c.sweep(ctx, len(r.fresh) > 0)
+}
+
+// abortUploads deletes what a killed copier has left of its uploads. No sweep lists that, and it has records.
+func abortUploads(ctx context.Context, c *Copier) {
+	uploads, ok := object.As[object.Uploads](c.given.To)
+	if !ok || c.o.Promoting || time.Since(c.aborted) < abortEvery {
+		return
+	}
+	c.aborted = time.Now()
+
+	within, cancel := context.WithTimeout(ctx, abortWithin)
+	defer cancel()
+
+	if _, err := uploads.AbortUploads(within, abortAge); err != nil && ctx.Err() == nil {
+		c.o.Say("WARNING: the destination %s may keep parts of uploads that were cut off: %v", c.o.To, err)
+	}
 }
 
 // round is one attempt to bring the copy to a new point.
