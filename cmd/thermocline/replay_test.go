@@ -101,6 +101,9 @@ func restoreLarge(t *testing.T, bucket, b string) {
 	if err := cmd.ExecuteContext(t.Context()); err != nil || !strings.Contains(said.String(), "the time of the restore") {
 		t.Errorf("expected a restore that warns of LogAppendTime, found %q: %v", &said, err)
 	}
+	if !strings.Contains(said.String(), "only uploaded records return") {
+		t.Errorf("expected a warning that the last records may be missing, found %q", &said)
+	}
 	if got := mustCLI(t, "", "consume", "large", "-e", "-q", "-b", b); len(got) != size+1 {
 		t.Errorf("expected the record of %d bytes, found %d", size, len(got))
 	}

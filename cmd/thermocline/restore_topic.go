@@ -54,6 +54,10 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	if !slices.ContainsFunc(topic.Partitions, func(p replay.Partition) bool { return p.LogStart < p.TieredEnd }) {
 		fmt.Fprintln(said, "It had no records then: --to names an earlier time.")
 	}
+	const unuploaded = "warning: only uploaded records return, and a deletion uploads nothing. Those of the last tiering.segment.ms (30 s by default) " +
+		"before the deletion or that time may be missing, and more if the store was unavailable.\n"
+	_, _ = fmt.Fprint(said, unuploaded) // The records do not depend on it.
+
 	if settings.TableOf(topic.Config).Outlives() {
 		const warning = "warning: the table of %[1]s does not get back the rows that the topic no longer had. " +
 			"Copy them while this topic can still be restored: thermocline table export %[1]s/%[2]x --store URL --output DIRECTORY\n"

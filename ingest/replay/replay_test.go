@@ -510,7 +510,7 @@ func TestATopicMadeAnewDoesNotHideTheDeletedOne(t *testing.T) {
 	l.upload(true)
 	l.snapshot()
 	l.cut(3, anew.Topic)
-	if _, _, err := FindDeleted(t.Context(), l.store, "events"); !errors.Is(err, ErrSeveral) || !strings.Contains(err.Error(), "3 records") || !strings.Contains(err.Error(), "1 records") {
+	if _, _, err := FindDeleted(t.Context(), l.store, "events"); !errors.Is(err, ErrSeveral) || !strings.Contains(err.Error(), "at most 3 records") || !strings.Contains(err.Error(), "1 records") {
 		t.Errorf("both have records, and one was chosen: %v", err)
 	}
 }

@@ -199,7 +199,7 @@ func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, 
 	}
 	var which strings.Builder
 	for _, w := range full {
-		fmt.Fprintf(&which, "\n  --to %s  %d records", w.at.UTC().Format("2006-01-02T15:04:05.000Z07:00"), w.topic.records())
+		fmt.Fprintf(&which, "\n  --to %s  at most %d records", w.at.UTC().Format("2006-01-02T15:04:05.000Z07:00"), w.topic.records())
 	}
 	return nil, time.Time{}, fmt.Errorf("%w: choose one of them:%s", ErrSeveral, which.String())
 }
