@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -66,26 +65,50 @@ func warnOfLocalState(p *Plan, o *Options) {
 // A job writes a result at 12:00:05, and commits its input at 12:00:06. If the group's shard has stored a snapshot at
 // 12:00:10, and the result's shard has last uploaded at 12:00:00, the commit returns without the result.
 func warnOfLateCommits(p *Plan, o *Options) {
-	const namedMax = 5
+	const namesPerLine = 10
 
-	late := map[string]bool{}
+	// Nothing tells these groups once the cluster runs again, so none is left out.
+	words := "WARNING: the groups %q return with commits that may be later than the time until which the records are complete. " +
+		"If one writes results to this cluster without transactions, some may be missing. Set it back before it runs: see \"Consumers after a loss\" in docs/recovery.md"
+	for names := range slices.Chunk(groupsActiveAfter(p, safeCommitsUntil(p)), namesPerLine) {
+		o.Say(words, names)
+		words = "WARNING: the same holds for the groups %q"
+	}
+}
+
+// safeCommitsUntil is the time of the last commit that cannot follow a lost record, in Unix ms.
+// A commit can come in the millisecond of its result, and another broker's clock may date it.
+func safeCommitsUntil(p *Plan) int64 {
+	until := p.CompleteUntil.UnixMilli()
+	for _, s := range p.Shards {
+		for _, lost := range s.Lost {
+			until = min(until, lost.WrittenUnixMilli-clocksDifferMilli)
+		}
+	}
+	return until
+}
+
+// groupsActiveAfter returns the sorted names of the groups that may have committed or acknowledged after a time.
+func groupsActiveAfter(p *Plan, unixMilli int64) []string {
+	active := map[string]bool{}
 	eachOffset(p, func(c group.Position, committedUnixMilli int64) {
-		if committedUnixMilli > p.CompleteUntil.UnixMilli() {
-			late[c.Group] = true
+		if committedUnixMilli > unixMilli {
+			active[c.Group] = true
 		}
 	})
-	if len(late) == 0 {
-		return
-	}
 
-	names := slices.Sorted(maps.Keys(late))
-	named := fmt.Sprintf("%q", names[:min(len(names), namedMax)])
-	if len(names) > namedMax {
-		named += fmt.Sprintf(" and %d more", len(names)-namedMax)
+	// A share group's acknowledgements have no time of their own.
+	for _, s := range p.Shards {
+		if s.lastEntry <= unixMilli {
+			continue
+		}
+		for _, shares := range partition.SharesIn(s.State) {
+			for _, share := range shares {
+				active[share.Group] = true
+			}
+		}
 	}
-
-	o.Say("WARNING: the groups %s return with commits that are later than the time until which the records are complete. "+
-		"If one writes results to this cluster without transactions, some may be missing. Set it back before it runs: see \"Consumers after a loss\" in docs/recovery.md", named)
+	return slices.Sorted(maps.Keys(active))
 }
 
 // eachOffset calls fn with all that groups have committed, and when.

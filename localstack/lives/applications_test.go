@@ -6,6 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/object/memory"
@@ -29,6 +32,7 @@ func TestARestoreWarnsOfWhatKafkaStreamsCannotNotice(t *testing.T) {
 			s.commitOffset()
 		}
 		s.write(p, nil)
+		s.writable(p.key()).upload()
 
 		if said := s.warningsOfARestore(); strings.Contains(said, "WARNING") {
 			s.failf("expected no warning, found %s", said)
@@ -49,7 +53,7 @@ func TestARestoreWarnsOfWhatKafkaStreamsCannotNotice(t *testing.T) {
 
 func TestARestoreWarnsOfCommitsThatMayOutliveTheirResults(t *testing.T) {
 	inScene(t, func(s scene) {
-		const warning = `the groups ["` + readers + `"] return with commits`
+		const warning = `the groups ["` + readers + `" "` + workers + `"] return with commits`
 
 		// The snapshots get the commits, and the store does not get the result.
 		s.write(s.history.partitions()[0], nil)
@@ -67,6 +71,53 @@ func TestARestoreWarnsOfCommitsThatMayOutliveTheirResults(t *testing.T) {
 		_, err = restore.Look(s.ctx, o)
 		if s.must(err); !strings.Contains(fmt.Sprint(said.lines), warning) {
 			s.failf("expected %q, found %s", warning, said.lines)
+		}
+	})
+}
+
+func (s scene) warningsAfterALostResult(commit func()) string {
+	s.write(s.history.partitions()[0], nil)
+	commit()
+	s.checkpoint()
+
+	said := &output{}
+	_, err := restore.Look(s.ctx, restore.Options{Store: s.bucket.Store, Say: said.say})
+	s.must(err)
+	return fmt.Sprint(said.lines)
+}
+
+func (s scene) commitFor(name string) {
+	p := s.history.partitions()[0]
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Version, req.Group, req.Generation = 8, name, -1
+	req.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: p.topic.name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: p.number, LeaderEpoch: -1}}}}
+	s.askCoordinator(0, group.Call{Request: req})
+}
+
+func TestARestoreWarnsOfACommitInTheMillisecondOfItsResult(t *testing.T) {
+	inScene(t, func(s scene) {
+		said := s.warningsAfterALostResult(func() { s.commitFor("quick") })
+		if !strings.Contains(said, `"quick"`) {
+			s.failf("expected the group's name, found %s", said)
+		}
+	})
+}
+
+func TestARestoreNamesEveryGroupWithALateCommit(t *testing.T) {
+	inScene(t, func(s scene) {
+		const groups = 25
+
+		said := s.warningsAfterALostResult(func() {
+			s.sleep(time.Second)
+			for n := range groups {
+				s.commitFor(fmt.Sprint("job-", n))
+			}
+		})
+
+		for n := range groups {
+			if name := fmt.Sprintf(`"job-%d"`, n); strings.Count(said, name) != 1 {
+				s.failf("expected %s once, found %s", name, said)
+			}
 		}
 	})
 }
