@@ -371,6 +371,18 @@ func TestASpareThatAMoveTookAlongMakesNoCopy(t *testing.T) {
 	})
 }
 
+func TestVerifyMendsADamagedSpare(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		intact := s.to.read(spareKey)
+		s.to.write(spareKey, intact[:len(intact)/2])
+
+		if _, said := s.verify(s.bucket.Store, s.to.Store); !said.has(spareKey) || !slices.Equal(s.to.read(spareKey), intact) {
+			s.failf("expected the spare to be named and mended, found %s and %v", s.to.read(spareKey), said.lines)
+		}
+	})
+}
+
 // Its checksum is right, so only its number tells.
 func TestACheckpointUnderAnothersNumberIsMended(t *testing.T) {
 	inScene(t, func(s scene) {

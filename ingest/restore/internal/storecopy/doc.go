@@ -94,7 +94,7 @@
 //
 //	<cluster>/promoted          any content; it ends the copier for good
 //	<cluster>/copy.json         one line of JSON, replaced in each round that has news
-//	<cluster>/copy.spare.json   the same at the end of a round; the later of the two counts. Only a copier writes it
+//	<cluster>/copy.spare.json   the same at the end of a round; the later of the two counts. Verify only mends it
 //
 //	{"v":1,
 //	 "points":[{                        the oldest first; the last one is the copy's newest state

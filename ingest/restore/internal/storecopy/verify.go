@@ -160,7 +160,10 @@ func wholePoint(ctx context.Context, store object.Store, cluster string) (*Point
 // a copier may be about to replace it, and a slow write would then wipe out what that copier announces.
 func (v *verifier) mendState(ctx context.Context) error {
 	key := StateKey(v.cluster)
-	_, damage := readState(ctx, v.o.To, key)
+	state, damage := readState(ctx, v.o.To, key)
+	if damage == nil {
+		return v.mendSpare(ctx, state)
+	}
 	if !lost(damage) {
 		return damage
 	}
@@ -184,6 +187,28 @@ func (v *verifier) mendState(ctx context.Context) error {
 		v.audit.noteRepaired(key, fmt.Errorf("its spare is intact: %w", damage))
 	}
 	return err
+}
+
+// mendSpare writes a damaged spare again. A missing one is no damage, since a copier of 0.3.0 writes none.
+// If a copier replaces it meanwhile, it is only outdated, and copy.json counts.
+func (v *verifier) mendSpare(ctx context.Context, state *State) error {
+	key := spareKey(v.cluster)
+	_, damage := readState(ctx, v.o.To, key)
+
+	switch {
+	case errors.Is(damage, object.ErrNotFound):
+		return nil
+	case !lost(damage):
+		return damage
+	case state.Coming != nil: // The copier writes both when it ends that round.
+		return nil
+	}
+
+	if err := WriteJSON(ctx, v.o.To, key, state); err != nil {
+		return err
+	}
+	v.audit.noteRepaired(key, damage)
+	return nil
 }
 
 // mendMarker copies the source's marker again. All lives of a cluster have the same one.
