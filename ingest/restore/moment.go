@@ -630,9 +630,9 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 		return err
 	}
 
-	// Another site may have been promoted from the same state, and have skipped as many.
-	// Before a planned promotion, that is one that was undone. Its producers may still run.
-	if o.unknownLives > 0 || o.closedFor != 0 {
+	// Another life may have begun from the same state in another store, and have skipped as many. Its producers
+	// may still run. Nothing tells a copy that another tool has made, so every restore allows for that.
+	if !p.readOnly && !p.rebuilt {
 		s.at.ProducerIDs += rand.Int64N(randomProducerIDs)
 	}
 
@@ -689,12 +689,14 @@ func (s *Shard) describe() {
 }
 
 // producerIDsToSkip takes the new life's producer ids above those of all former lives. The newest
-// snapshot that can be read tells how many were given out. Each life raises its term by at least as
-// much as it skips ids, so the terms account for the lives after that one.
+// snapshot that can be read tells how many were given out. For the lives after that one, the terms tell
+// how many they have skipped for sure, and the indexes how often they have skipped more at random.
 func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard) (int64, error) {
 	own := partition.StoredOf(s.State).ProducerIDs()
 	now := s.State.Status()
 	since := func(term uint64) int64 { return max(Above, int64(s.at.Term)-int64(term)) }
+	lastLife := s.at.Index>>lifeBits - 1 - o.unknownLives
+	atRandomSince := func(index uint64) int64 { return int64(lastLife-min(lastLife, index>>lifeBits)) * randomProducerIDs }
 
 	for _, name := range p.snapshots[s.ID] {
 		if name.Number <= now.Index {
@@ -702,10 +704,10 @@ func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard) (i
 		}
 		used, err := archive.LoadProducerIDs(ctx, o.Store, p.Cluster, name)
 		if !damaged(err) {
-			return max(since(now.Term), used-own+since(name.Term)), err
+			return max(since(now.Term), used-own+since(name.Term)+atRandomSince(name.Number)), err
 		}
 	}
-	return since(now.Term), nil
+	return since(now.Term) + atRandomSince(now.Index), nil
 }
 
 // storedWith is the last index that a state's segments and later ones have.

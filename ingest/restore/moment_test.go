@@ -329,6 +329,22 @@ func TestLivesShareNoProducerIDs(t *testing.T) {
 	})
 }
 
+// Another tool has copied the store. The original is restored and lost, and then the copy is restored.
+func TestRestoresOfOneStateShareNoProducerIDs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		early := f.checkpoint()
+		f.checkpoint()
+
+		for _, to := range []time.Time{{}, early} {
+			first := func() int64 { return partition.StoredOf(looked(t, f.store, to).Shards[0].State).ProducerIDs() }
+			if one, other := first(), first(); one == other {
+				t.Errorf("to %v: expected two restores to begin at different producer ids, found %d twice", to, one)
+			}
+		}
+	})
+}
+
 // omitting is a store whose listings leave keys out.
 type omitting struct {
 	object.Store

@@ -26,6 +26,8 @@ const (
 	// new life begin above those of the former: brokers that were cut off may have
 	// given out some that nobody knows of.
 	Above = 1_000_000
+	// randomProducerIDs bounds how many more ids a shard skips, at random. It has enough for a thousand lives.
+	randomProducerIDs = 1 << 30
 	// lifeBits of a Raft index count the entries of one life; above them lives are counted.
 	lifeBits = 32
 	// loads is how many shards are read at the same time.

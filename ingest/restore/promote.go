@@ -26,8 +26,6 @@ const (
 	livesSinceCopy = 4
 	// livesElsewhere allows for a promotion of which a replaced site's store knows nothing, and as many recoveries after it.
 	livesElsewhere = 2*livesSinceCopy + 1
-	// randomProducerIDs bounds how many more ids a shard skips then, at random. It has enough for a thousand promotions.
-	randomProducerIDs = 1 << 30
 )
 
 var (
