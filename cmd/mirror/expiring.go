@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -108,10 +109,7 @@ func (m *mirror) expiredFrom(ctx context.Context, p *pair, next int64, first kad
 		return nil, next, nil
 	}
 
-	undatedToo, err := m.target.followsExpired(ctx, p, next, first)
-	if err != nil {
-		return nil, next, err
-	}
+	undatedToo := sync.OnceValues(func() (bool, error) { return m.target.followsExpired(ctx, p, next, first) })
 	return p.findExpired(ctx, m.source.glance(&p.from, next, p.to.end), undatedToo)
 }
 
@@ -213,7 +211,8 @@ func (c *cluster) nearestHasExpired(ctx context.Context, p *pair, young, next in
 
 // findExpired returns the offsets of expired records in the first batch that has any, unless retention stops before it.
 // It goes by records, since compaction may take the younger ones out of a batch.
-func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) (expired []int64, reached int64, _ error) {
+// undatedToo tells whether batches without a timestamp go as well. It is asked only for those, since it reads the copy.
+func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo func() (bool, error)) (expired []int64, reached int64, _ error) {
 	next := unread.read.offset
 
 	for len(expired) == 0 {
@@ -225,8 +224,15 @@ func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo bool) 
 			return nil, b.BaseOffset(), nil
 		}
 
+		var allGo bool
+		if b.MaxTimestamp() < 0 {
+			if allGo, err = undatedToo(); err != nil {
+				return nil, next, err
+			}
+		}
+
 		err = batch.Iterate(b, func(r batch.Record) bool {
-			goes := p.hasExpired(r.Timestamp) || undatedToo && b.MaxTimestamp() < 0
+			goes := allGo || p.hasExpired(r.Timestamp)
 			if offset := b.BaseOffset() + int64(r.OffsetDelta); offset >= next && goes {
 				expired = append(expired, offset)
 			}

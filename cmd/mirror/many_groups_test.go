@@ -51,9 +51,9 @@ func TestGroupsThatAreRefusedDoNotHaveEachBacklogRead(t *testing.T) {
 		"undated-within-the-size": {hour, 1 << 30, false, nil, -1, -1},
 	} {
 		t.Run(topic, func(t *testing.T) {
-			var read fetched
+			var read, readHere fetched
 			source := read.watch(t, startBroker(t), kgo.ProducerBatchCompression(kgo.NoCompression()))
-			target := read.watch(t, startBroker(t))
+			target := readHere.watch(t, startBroker(t))
 
 			_, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, topic)
 			must(t, err)
@@ -79,10 +79,18 @@ func TestGroupsThatAreRefusedDoNotHaveEachBacklogRead(t *testing.T) {
 			p := r.pairs[0]
 			p.retentionMillis, p.retentionBytes, p.compacted = c.millis, c.bytes, c.compacted
 			read.Store(0)
+			readHere.Store(0)
 			m.checkPositions(t.Context(), &r.survey, p, positions, first)
 
-			if times := read.Load() / (groups * recordBytes); times > 12 {
+			if times := (read.Load() + readHere.Load()) / (groups * recordBytes); times > 12 {
 				t.Errorf("expected the partition to be read a few times, found %d times", times)
+			}
+
+			// Each fetch of the copy may wait for the store, while the clients are stopped.
+			readHere.Store(0)
+			m.checkAges(t.Context(), p, slices.Sorted(maps.Values(positions)), first)
+			if bytes := readHere.Load(); bytes > 0 && !strings.HasPrefix(topic, "undated") {
+				t.Errorf("expected the source to tell the age of batches with timestamps, found %d bytes read from the copy", bytes)
 			}
 
 			found := fmt.Sprint(r.list)
