@@ -7,25 +7,39 @@ import (
 	"iter"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/schemalog"
 )
 
 // Discard makes the store of a replaced site ready to be a copy of the promoted one's. It keeps the segments
-// that both have: their names are never used twice. All else goes, since the two lives have given equal names
-// to different checkpoints and schemas. The checkpoints go last, so that a run that was cut off is repeated.
+// that both have: their names are never used twice. It also keeps the schema log as far as it is the same.
+// All else goes, since the two lives have given equal names to different checkpoints and schemas.
+// The checkpoints go last, so that a run that was cut off is repeated.
 //
 // missing are the sorted keys of objects that the promoted site has lost. They stay, which makes the copy whole.
 func Discard(ctx context.Context, from, to object.Store, cluster string, missing []string) error {
 	from, to = archive.ConfirmingListings(from), archive.ConfirmingListings(to)
 
+	common, err := commonSchemas(ctx, from, to, cluster)
+	if err != nil {
+		return err
+	}
+
 	inSource, stop := finderOf(ctx, from, format.Prefix(cluster, format.KindSegment))
 	defer stop()
 
-	err := removeBelow(ctx, to, cluster+"/", func(key string) (bool, error) {
+	err = removeBelow(ctx, to, cluster+"/", func(key string) (bool, error) {
 		if _, needed := slices.BinarySearch(missing, key); needed {
 			return true, nil
+		}
+
+		// The last of them goes: the copier brings the packs only with a new entry.
+		if number := schemalog.EntryNumber(cluster, key); number != 0 {
+			return number < common, nil
 		}
 
 		folder := format.LayoutOf(key).Folder
@@ -38,6 +52,28 @@ func Discard(ctx context.Context, from, to object.Store, cluster string, missing
 		return err
 	}
 	return removeBelow(ctx, to, format.CutPrefix(cluster), func(string) (bool, error) { return false, nil })
+}
+
+// commonSchemas counts the first entries of the schema log that both stores have alike. They can be compared
+// side by side, while a copier must write them one after the other.
+func commonSchemas(ctx context.Context, from, to object.Store, cluster string) (uint64, error) {
+	for common := uint64(0); ; common += DefaultParallel {
+		var alike [DefaultParallel]bool
+		var g errgroup.Group
+		for i := range alike {
+			g.Go(func() (err error) {
+				alike[i], err = isAlike(ctx, from, to, schemalog.EntryKey(cluster, common+uint64(i)+1))
+				return err
+			})
+		}
+		if err := g.Wait(); err != nil {
+			return 0, err
+		}
+
+		if i := slices.Index(alike[:], false); i >= 0 {
+			return common + uint64(i), nil
+		}
+	}
 }
 
 // CheckMayDelete fails if Discard would be refused in a store. It deletes a key that no object ever has.

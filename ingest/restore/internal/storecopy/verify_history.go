@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/tiering/object"
 	"thermocline/tiering/schemalog"
 )
 
@@ -52,7 +53,7 @@ func (v *verifier) lastCommonSchema(ctx context.Context) (uint64, error) {
 	}
 
 	for _, number := range slices.Backward(numbers) {
-		if alike, err := v.isAlike(ctx, schemalog.EntryKey(v.cluster, number)); alike || err != nil {
+		if alike, err := isAlike(ctx, v.o.From, v.o.To, schemalog.EntryKey(v.cluster, number)); alike || err != nil {
 			return number, err
 		}
 	}
@@ -60,18 +61,18 @@ func (v *verifier) lastCommonSchema(ctx context.Context) (uint64, error) {
 }
 
 // isAlike tells whether both stores have a small object, with the same bytes.
-func (v *verifier) isAlike(ctx context.Context, key string) (bool, error) {
-	copied, err := readSmall(ctx, v.o.To, key)
+func isAlike(ctx context.Context, from, to object.Store, key string) (bool, error) {
+	copied, err := readSmall(ctx, to, key)
 	if lost(err) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("the destination %s: %w", v.o.To, err)
+		return false, fmt.Errorf("the destination %s: %w", to, err)
 	}
 
-	original, err := readSmall(ctx, v.o.From, key)
+	original, err := readSmall(ctx, from, key)
 	if err != nil && !lost(err) {
-		return false, fmt.Errorf("the source %s: %w", v.o.From, err)
+		return false, fmt.Errorf("the source %s: %w", from, err)
 	}
 	return err == nil && bytes.Equal(copied, original), nil
 }
