@@ -32,7 +32,13 @@ func paced(wanted time.Duration, size int64) time.Duration {
 
 // Expired picks the checkpoints whose time is over when the newest is written. See expired.
 func Expired(unixMilli []int64, window, exact time.Duration) (over []int) {
-	return expired(unixMilli, unixMilli, 0, window, exact)
+	return ExpiredByAge(unixMilli, unixMilli, window, exact)
+}
+
+// ExpiredByAge is Expired for checkpoints whose ages count from other times than those written in them.
+// Many may share such a time, so the written ones also tell how far apart they are.
+func ExpiredByAge(unixMilli, written []int64, window, exact time.Duration) (over []int) {
+	return expired(unixMilli, written, 0, window, exact)
 }
 
 // expired picks the cuts whose time is over, of those stored at these times (Unix

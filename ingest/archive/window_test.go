@@ -86,3 +86,12 @@ func TestCutsFromAClockThatWasAheadExpire(t *testing.T) {
 		t.Errorf("expected all but the newest to be over, found %v", over)
 	}
 }
+
+func TestACutFromAClockThatWasBehindDoesNotAgeTheEarlierOnes(t *testing.T) {
+	day := (24 * time.Hour).Milliseconds()
+	stored := []int64{day, day + 1000, day + 2000, 0, day + 4000}
+
+	if over := expired(stored, stored, 0, time.Hour, time.Hour); slices.Contains(over, 0) || slices.Contains(over, 1) {
+		t.Errorf("expected the first two to stay, found %v over", over)
+	}
+}

@@ -141,7 +141,12 @@ func (c *Copier) expire(ctx context.Context, cuts []*format.Cut) (kept []*format
 	if err != nil {
 		return nil, fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
-	over := archive.Expired(times, c.o.Keep, exactFor)
+
+	written := make([]int64, len(cuts))
+	for i, cut := range cuts {
+		written[i] = cut.UnixMilli
+	}
+	over := archive.ExpiredByAge(times, written, c.o.Keep, exactFor)
 
 	var keys []string
 	for i, cut := range cuts {
@@ -199,6 +204,9 @@ func (c *Copier) checkpointTimes(ctx context.Context, cuts []*format.Cut) (times
 			jumped += jump
 			besideJump[i-1], besideJump[i] = true, true
 		}
+
+		// A clock that has jumped to a wrong time must not take the earlier ones along.
+		jumped = min(jumped, max(times[i]-cuts[i-1].UnixMilli, 0))
 	}
 	return times, besideJump, nil
 }
