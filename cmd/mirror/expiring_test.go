@@ -156,3 +156,13 @@ func TestUnreadRecordsWithoutATimestampMayGoWithExpiredOnes(t *testing.T) {
 		}
 	}
 }
+
+func TestABacklogThatCannotBeReadVouchesForNoGroup(t *testing.T) {
+	p := &pair{retentionMillis: time.Hour.Milliseconds()}
+	unread := withLog(t, "a=1 a=2", kerr.NotLeaderForPartition.Code)
+	unread.end = 2
+
+	if expired, _, err := p.findExpired(t.Context(), *unread, func() (bool, error) { return false, nil }); !errors.Is(err, kerr.NotLeaderForPartition) {
+		t.Errorf("expected the source's failure, found %v and %v", expired, err)
+	}
+}

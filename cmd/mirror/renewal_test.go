@@ -92,3 +92,33 @@ func allowOnly(t *testing.T, c *cluster, resource *kadm.ACLBuilder, rights ...ka
 		must(t, rule.Err)
 	}
 }
+
+// Consumers that assign their own partitions are no members, and would be set back. Only the topics that open show them.
+func TestAGroupThatHasReadOnInOneTopicIsRenewedInNone(t *testing.T) {
+	t.Parallel()
+	source, target := startBroker(t), startBroker(t)
+
+	var offsets kadm.Offsets
+	for _, topic := range []string{"a", "b"} {
+		created, err := source.CreateTopic(t.Context(), 1, 1, nil, topic)
+		must(t, err)
+		must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: topic}, &kgo.Record{Topic: topic}).FirstErr())
+		offsets.Add(kadm.Offset{Topic: topic, TopicID: created.ID, At: 1, LeaderEpoch: -1})
+	}
+	must(t, source.CommitAllOffsets(t.Context(), "g", offsets))
+	must(t, newTestMirror(t, source, target, "a|b", "g").catchUp(t.Context()))
+
+	details, err := target.ListTopics(kadm.WithAuthorizedOps(t.Context()))
+	must(t, err)
+	must(t, target.CommitAllOffsets(t.Context(), "g", kadm.Offsets{"b": {0: {Topic: "b", TopicID: details["b"].ID, At: 2, LeaderEpoch: -1}}}))
+
+	for topics, want := range map[string]int32{"a": 1, "a b": 0} {
+		var commits commitCounter
+		n := notes{target: connect(t, target.raw.OptValue(kgo.SeedBrokers).([]string)[0], kgo.WithHooks(&commits))}
+		must(t, n.renewGroup(t.Context(), "g", details, strings.Fields(topics)))
+
+		if commits.Load() != want {
+			t.Errorf("with the topics %s: expected %d commits, found %d", topics, want, commits.Load())
+		}
+	}
+}

@@ -1,12 +1,14 @@
 package mirror
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 // Such a user also lacks what the right implies, and so fails before the check of rights.
@@ -39,6 +41,18 @@ func TestARightThatWasNeverGrantedIsNamed(t *testing.T) {
 		}
 		if err := m.abandonSource(t.Context()); !strings.Contains(fmt.Sprint(err), says) {
 			t.Errorf("with --force: expected %q, found %v", says, err)
+		}
+	}
+}
+
+// The right may have been granted meanwhile. The step has failed all the same.
+func TestARefusalStaysAFailureIfNoRightIsLacking(t *testing.T) {
+	t.Parallel()
+	m := newTestMirror(t, nil, startBroker(t), "t", "g")
+
+	for _, refusal := range []error{kerr.TopicAuthorizationFailed, kerr.ClusterAuthorizationFailed} {
+		if err := m.withLackingRights(t.Context(), refusal); !errors.Is(err, refusal) {
+			t.Errorf("expected %v, found %v", refusal, err)
 		}
 	}
 }

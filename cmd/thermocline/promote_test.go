@@ -248,3 +248,23 @@ func TestTheOldSiteIsNeitherComparedNorGivenUpThroughACache(t *testing.T) {
 
 	mustCLI(t, "", "promote", "--store", copied, "--old-store", site.bucket)
 }
+
+func TestADryRunWritesNothingIntoTheOldStore(t *testing.T) {
+	site := startSiteWithARecord(t)
+	defer site.stop(t)
+
+	copied := "file://" + t.TempDir()
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+	mustCLI(t, "", "promote", "--store", copied, "--force")
+
+	store := habits.New(site.server, habits.Habits{})
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			t.Errorf("expected only reads, found %s %s", r.Method, r.URL.Path)
+		}
+		store.ServeHTTP(w, r)
+	}))
+	defer front.Close()
+
+	mustCLI(t, "", "promote", "--store", copied, "--dry-run", "--old-store", "minio://"+front.Listener.Addr().String()+"/thermocline/cluster")
+}

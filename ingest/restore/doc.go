@@ -29,7 +29,7 @@
 // Records keep their offsets, the cluster its id, clients their settings. But nothing of
 // the former life may pass for something of the new one, though nobody knows all that it
 // has given out: Raft indexes go on in the next multiple of 2^32, terms, and with them
-// leader epochs and the names of objects, and producer ids 1,000,000 above the highest
+// leader epochs and the names of objects, and producer ids at least 1,000,000 above the highest
 // known. A promotion leaps further with all three, over the lives that its copy may not know of.
 // A data directory of the former life is refused (metadata.ClusterInfo.Life).
 //

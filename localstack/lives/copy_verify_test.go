@@ -414,3 +414,16 @@ func TestAPromotionMendsTheMarkersID(t *testing.T) {
 		}
 	})
 }
+
+// Not every store keeps a checksum, and a copy whose copier has stopped gets no later state.
+func TestAMendedStateHasItsOwnChecksum(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.to.take(stateKey)
+		s.verify(s.bucket.Store, s.to.Store)
+
+		if mended := s.to.read(stateKey); bytes.Equal(mended, withoutChecksum(mended)) {
+			s.failf("expected a checksum, found %s", mended)
+		}
+	})
+}

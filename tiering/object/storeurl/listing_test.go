@@ -84,3 +84,20 @@ func TestAnEmptyPageEndsAListingOnlyIfItIsTheLast(t *testing.T) {
 		})
 	}
 }
+
+// An adapter may read a page's beginning ahead, to see whether it is empty.
+func TestALongPageIsListedWhole(t *testing.T) {
+	const want = 1000
+
+	page := `<ListBucketResult><Name>bucket</Name>`
+	for i := range want {
+		page += fmt.Sprintf(`<Contents><Key>%0100d</Key></Contents>`, i)
+	}
+	page += `</ListBucketResult>`
+
+	listEach(t, object.Options{Attempts: 1}, func(int) string { return page }, func(store object.Store, keys int, err error) {
+		if keys != want || err != nil {
+			t.Errorf("%s: expected %d keys, found %d and %v", store, want, keys, err)
+		}
+	})
+}
