@@ -7,7 +7,9 @@ import (
 	"strings"
 
 	"thermocline/ingest/group"
+	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
+	"thermocline/ingest/txn"
 	"thermocline/metadata"
 )
 
@@ -57,6 +59,45 @@ func warnOfLocalState(p *Plan, o *Options) {
 			o.Say("WARNING: %s looks like a topic of %s. Before such applications use a restored or promoted cluster, "+
 				"stop all instances and delete their %s, or they count records twice", p.Topics[at].Name, library.name, library.stateSetting)
 		}
+	}
+}
+
+// warnOfOpenTransactions names the transactions that a plan is about to abort.
+//
+// Flink commits a transaction only after the checkpoint that counts it as written. If it is aborted between the two,
+// the job goes on without those records.
+func warnOfOpenTransactions(p *Plan, o *Options) {
+	const mostNames = 10
+
+	var ids []string
+	read := func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
+		if slot < journal.FirstTransactions {
+			return nil
+		}
+		for key, value := range records {
+			if id, open := txn.Ongoing(key, value); open {
+				ids = append(ids, id)
+			}
+		}
+		return nil
+	}
+	for _, s := range p.Shards {
+		s.State.EachSlot(read)
+	}
+	if len(ids) == 0 {
+		return
+	}
+
+	slices.Sort(ids)
+	o.Say("WARNING: open transactions are aborted (%d, such as %q). Some applications, such as Flink and Spring Kafka, do not write those records again: "+
+		"see \"What clients need\" in docs/second-site.md", len(ids), ids[:min(len(ids), mostNames)])
+}
+
+// warnOfCachedSchemaIDs is for a copy, which may lack the newest schemas. Serializers never ask for an id twice.
+func warnOfCachedSchemaIDs(p *Plan, o *Options) {
+	if p.Copy != nil && p.Copy.Schemas > 0 {
+		o.Say("WARNING: schemas that were registered after the copy are lost. Restart the producers that use the registry before they reach this site, " +
+			"or they may write records that cannot be decoded: see \"After a sudden failover\" in docs/schemas.md")
 	}
 }
 

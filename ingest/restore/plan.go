@@ -187,6 +187,9 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err
 	}
+	if !o.rehearsal {
+		warnOfOpenTransactions(p, &o)
+	}
 	if p.notClosed = checkClosed(p, o.closedFor); p.notClosed == nil {
 		endOpenTransactions(p)
 	} else if err := p.endTransactions(ctx, &o); err != nil {
@@ -216,6 +219,7 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	}
 	if p.notClosed != nil && !o.rehearsal {
 		warnOfLateCommits(p, &o)
+		warnOfCachedSchemaIDs(p, &o)
 	}
 	return p, nil
 }

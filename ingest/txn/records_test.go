@@ -185,6 +185,27 @@ func TestARetiredTransactionWithoutParticipantsEnds(t *testing.T) {
 	r.init("t", nobody)
 }
 
+func TestOngoingNamesOnlyOpenTransactions(t *testing.T) {
+	r := newRig(t)
+	r.init("idle", nobody)
+	r.add("open", r.init("open", nobody), 1)
+
+	committed := r.init("committed", nobody)
+	r.add("committed", committed, 1)
+	_, err := r.end(5, "committed", committed, true)
+	r.is("the commit", err, nil)
+
+	var found []string
+	for key, value := range r.store {
+		if id, open := Ongoing(key, value); open {
+			found = append(found, id)
+		}
+	}
+	if !slices.Equal(found, []string{"open"}) {
+		t.Errorf("expected only the open one, found %q", found)
+	}
+}
+
 func TestRetiredProducers(t *testing.T) {
 	r := newRig(t)
 	// The commit of this one gives it another producer id.

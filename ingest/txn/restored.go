@@ -32,6 +32,17 @@ func Restored(key string, value []byte) []byte {
 	})
 }
 
+// Ongoing returns the transactional id of a coordinator slot's record, if that tells of an open transaction.
+func Ongoing(key string, value []byte) (id string, open bool) {
+	k, err := parseKey(key)
+	if err != nil || k.kind != kindAccount {
+		return "", false
+	}
+
+	a, err := parseAccount(k.id, value)
+	return k.id, err == nil && a.state == ongoing
+}
+
 // Verdict is what a coordinator that may be behind knows of a producer's transactions.
 type Verdict struct {
 	// Committed is the number of the newest one, if that was committed; else 0.

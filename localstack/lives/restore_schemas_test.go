@@ -1,6 +1,7 @@
 package lives
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,24 @@ func TestARestoreFromACopyNamesEachLostSchema(t *testing.T) {
 			if lost := lostIn(harmed); len(lost) != 1 || !strings.Contains(lost[0].Reason, key) {
 				s.failf("expected that %s is named, found %v", key, lost)
 			}
+		}
+	})
+}
+
+func TestARestoreFromACopyWarnsOfCachedSchemaIDs(t *testing.T) {
+	inGeneratedScene(t, 1, func(s scene, _ *bucket) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+
+		warns := func(b *bucket) bool {
+			said := &output{}
+			_, err := restore.Look(s.ctx, restore.Options{Store: b.Store, Say: said.say})
+			s.must(err)
+			return strings.Contains(fmt.Sprint(said.lines), "Restart the producers that use the registry")
+		}
+
+		if ofCopy, ofBucket := warns(s.to), warns(s.bucket); !ofCopy || ofBucket {
+			s.failf("expected a warning for the copy alone, found %t for it, and %t for the bucket", ofCopy, ofBucket)
 		}
 	})
 }
