@@ -51,6 +51,8 @@ type Beginning struct {
 	// Past: the state is wanted as it was. A later segment may show that a log start has moved into
 	// the tail since; then the partition keeps its records, and ends before that segment.
 	Past bool
+	// KeepOpen: no shard has lost anything, so open transactions go on, as after a restart.
+	KeepOpen bool
 }
 
 // Lost are records that a state knows of, and the store has not.
@@ -88,7 +90,11 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 		}
 	}
 	for _, p := range a.parts.where(func(p *part) bool { return p.state.standing != departed }) {
-		a.abandon(p, open[p.state.ref])
+		if at.KeepOpen {
+			p.forgetEnded(a.parts.gen, none) // The store has their markers.
+		} else {
+			a.abandon(p, open[p.state.ref])
+		}
 	}
 	lost := a.cut()
 	a.lendDisplaced()

@@ -68,6 +68,9 @@ func warnOfLocalState(p *Plan, o *Options) {
 // the job goes on without those records.
 func warnOfOpenTransactions(p *Plan, o *Options) {
 	const mostNames = 10
+	if o.rehearsal {
+		return
+	}
 
 	var ids []string
 	read := func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {

@@ -619,6 +619,9 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 		Index: (index>>lifeBits + 1 + o.unknownLives) << lifeBits,
 		Term:  begin(term),
 		Past:  !o.To.IsZero() && s.ago == 0,
+
+		// A planned promotion takes the plan only if all shards have closed.
+		KeepOpen: o.closedFor != 0,
 	}
 	if p.rebuilt { // so that its first snapshot is not taken for a restore's
 		s.at.Index++

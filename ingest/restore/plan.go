@@ -187,14 +187,15 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := m.assemble(ctx, &o); err != nil {
 		return nil, err
 	}
-	if !o.rehearsal {
+
+	// A cluster that has closed has lost no step of a transaction, so its producers go on.
+	if p.notClosed = checkClosed(p, o.closedFor); p.notClosed != nil {
 		warnOfOpenTransactions(p, &o)
+		if err := p.endTransactions(ctx, &o); err != nil {
+			return nil, err
+		}
 	}
-	if p.notClosed = checkClosed(p, o.closedFor); p.notClosed == nil {
-		endOpenTransactions(p)
-	} else if err := p.endTransactions(ctx, &o); err != nil {
-		return nil, err
-	}
+
 	if err := p.keepReplaced(ctx, &o); err != nil {
 		return nil, err
 	}

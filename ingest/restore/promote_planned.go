@@ -7,7 +7,6 @@ import (
 	"iter"
 	"time"
 
-	"thermocline/ingest/group"
 	"thermocline/ingest/journal"
 	"thermocline/ingest/partition"
 	"thermocline/ingest/restore/internal/storecopy"
@@ -370,19 +369,4 @@ func (p *Plan) CommittedWithoutMarkers() map[int64]bool {
 		return nil
 	}
 	return untoldCommits(p)
-}
-
-// endOpenTransactions is endTransactions for a cluster that has closed. Each committed transaction has
-// reached all that take part in it, so only those are aborted that were open.
-func endOpenTransactions(p *Plan) {
-	committed := func(int64, uint64) bool { return false }
-
-	for _, s := range p.Shards {
-		s.State.EachSlot(func(slot uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
-			if slot >= journal.FirstTransactions {
-				return restored(records)
-			}
-			return changes(group.Settle(records, committed))
-		})
-	}
 }

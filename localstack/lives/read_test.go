@@ -180,6 +180,9 @@ func (l *life) readPlan(plan *restore.Plan, store object.Store) *cluster {
 			v, _ := state.View(partition.Key{Topic: row.ID, Partition: int32(n)}) // empty if the shard has yet to create it
 			gaps := slices.DeleteFunc(slices.Clone(plan.Gaps), func(g restore.Gap) bool { return g.Topic != row.Name || int(g.Partition) != n })
 			stable := v.LogEnd
+			if v.LSO < v.HW { // A planned promotion leaves transactions open.
+				stable = v.LSO
+			}
 			if slices.ContainsFunc(gaps, func(g restore.Gap) bool { return g.From < v.LogEnd }) {
 				stable = v.LogStart // it cannot be read through
 			}

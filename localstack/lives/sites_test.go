@@ -469,7 +469,48 @@ func (l *life) promoteAsPlanned(owner string) {
 	a.whole(old.history, got, warnings{partial: func(*transaction) bool { return false }, ahead: old.history.afterLoss})
 	a.offsets(old.history, got, everything)
 
+	next := old.history.continued(got, func(e *event) (bool, bool) { return false, e.partial })
+	var producers []*producer
+	for _, p := range l.producers {
+		producers = append(producers, p.goingOnIn(next))
+	}
+
 	l.resumeOldCopier()
-	l.goOnAt(l.promotedBucket(), old.history.continued(got, func(e *event) (bool, bool) { return false, e.partial }))
+	l.goOnAt(l.promotedBucket(), next)
+	l.producers = producers
 	l.failBackTo(old, true, !l.namesakeWasKept)
+}
+
+// goingOnIn returns the producer as the next history has it, with its sequences and its open transaction.
+func (p *producer) goingOnIn(next *history) *producer {
+	same := func(old *partitionLog) *partitionLog {
+		list := next.partitions()
+		if i := slices.IndexFunc(list, func(part *partitionLog) bool { return part.key() == old.key() }); i >= 0 {
+			return list[i]
+		}
+		return old // Its topic was deleted.
+	}
+
+	q := &producer{id: p.id, slot: p.slot, number: p.number, sequences: map[*partitionLog]int32{}}
+	for part, sequence := range p.sequences {
+		q.sequences[same(part)] = sequence
+	}
+	if p.open == nil {
+		return q
+	}
+
+	q.open = &transaction{producer: q, number: p.number, markers: map[*partitionLog]*event{}}
+	next.transactions = append(next.transactions, q.open)
+	for _, old := range p.open.partitions {
+		part := same(old)
+		q.open.partitions = append(q.open.partitions, part)
+
+		for _, e := range part.events {
+			isOpen := func(was *event) bool { return was.transaction == p.open && was.offset == e.offset }
+			if part != old && e.kind == recordEvent && slices.ContainsFunc(old.events, isOpen) {
+				e.transaction, e.aborted = q.open, false
+			}
+		}
+	}
+	return q
 }
