@@ -63,6 +63,31 @@ func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int6
 	return first, nil
 }
 
+// hasUnskippedOffsets tells whether a topic may have records. After a loss, even an empty partition ends beyond its start.
+func hasUnskippedOffsets(ctx context.Context, cl *kgo.Client, topic string, starts, ends kadm.ListedOffsets) (bool, error) {
+	all := searches{}
+	for id, end := range ends[topic] {
+		start := starts[topic][id].Offset
+		if end.Offset > start && neverRestored(end) {
+			return true, nil
+		}
+
+		// A search stops at its start, whether that has a record or not. So it gets one offset more.
+		all[id] = skip.NewSearch(start-1, end.Offset, 1, end.LeaderEpoch)
+	}
+
+	if err := all.run(ctx, cl, topic); err != nil {
+		return false, err
+	}
+
+	for id, search := range all {
+		if search.Offset() >= starts[topic][id].Offset {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // neverRestored tells a partition that cannot have skipped offsets. Each restore, recovery and promotion
 // raises the leader epoch by a leap, and a mirror's epochs are above those of its source.
 func neverRestored(end kadm.ListedOffset) bool {

@@ -312,3 +312,31 @@ func TestAProbeWaitsForAPartitionWithoutALeader(t *testing.T) {
 		t.Errorf("expected offset 2, found %v and the error %v", first, err)
 	}
 }
+
+func TestATopicWithOnlySkippedOffsetsCanBeRestored(t *testing.T) {
+	// Each partition has skipped all its three offsets, but for the records of partition 7.
+	for records, refused := range map[int64]bool{0: false, 1: true, 2: true} {
+		c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+			skipped := partition.Skip{To: 3, LeaderEpoch: restoredEpoch}
+			if wanted.Partition == 7 {
+				skipped.From = records
+			}
+
+			p.HighWatermark = 3
+			if wanted.FetchOffset < skipped.From {
+				p.RecordBatches = batchAt(wanted.FetchOffset, 0)
+				return
+			}
+			for _, b := range skipped.Batches() {
+				if b.LastOffset() >= wanted.FetchOffset {
+					p.RecordBatches = append(p.RecordBatches, b...)
+				}
+			}
+		})
+
+		_, err := emptyTopic(t.Context(), c.client, "wide", widePartitions)
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "has records") {
+			t.Errorf("%d records: expected a refusal to be %v, found %v", records, refused, err)
+		}
+	}
+}

@@ -69,7 +69,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	switch {
 	case err == nil:
 		defer asking.Close()
-		inForce, err = prepareTopic(cmd, kadm.NewClient(asking), store, topic, dryRun)
+		inForce, err = prepareTopic(cmd, asking, store, topic, dryRun)
 	case dryRun:
 		fmt.Fprintf(said, "Whether the cluster would take them is not known: %v\n", err)
 		err = nil
@@ -123,7 +123,8 @@ func batchLimit(inForce map[string]string) int32 {
 
 // prepareTopic makes the topic as it was, unless it is there, and returns its settings as far as they can be
 // read. A dry run makes the same checks, and nothing else.
-func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *replay.Topic, dryRun bool) (map[string]string, error) {
+func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *replay.Topic, dryRun bool) (map[string]string, error) {
+	adm := kadm.NewClient(cl)
 	ctx, configs := cmd.Context(), map[string]*string{}
 	for k, v := range t.Config {
 		configs[k] = &v
@@ -137,7 +138,7 @@ func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *r
 	}
 	inForce, exists := slices.Collect(maps.Values(would[t.Name].Configs)), errors.Is(would[t.Name].Err, kerr.TopicAlreadyExists)
 	if exists {
-		inForce, err = emptyTopic(ctx, adm, t.Name, int(partitions))
+		inForce, err = emptyTopic(ctx, cl, t.Name, int(partitions))
 	} else {
 		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
 	}
@@ -155,14 +156,15 @@ func prepareTopic(cmd *cobra.Command, adm *kadm.Client, store object.Store, t *r
 	}
 	_, err = adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if errors.Is(err, kerr.TopicAlreadyExists) { // a client that still asks for it has made it
-		_, err = emptyTopic(ctx, adm, t.Name, int(partitions))
+		_, err = emptyTopic(ctx, cl, t.Name, int(partitions))
 		return nil, err
 	}
 	return values, cli.Refused(err, "")
 }
 
 // emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
-func emptyTopic(ctx context.Context, adm *kadm.Client, name string, partitions int) ([]kadm.Config, error) {
+func emptyTopic(ctx context.Context, cl *kgo.Client, name string, partitions int) ([]kadm.Config, error) {
+	adm := kadm.NewClient(cl)
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, name) })
 	if err != nil {
 		return nil, err
@@ -174,12 +176,16 @@ func emptyTopic(ctx context.Context, adm *kadm.Client, name string, partitions i
 	if len(ends[name]) < partitions {
 		return nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: add partitions with thermocline topic alter, or delete it with what it has now", cli.Shown(name), len(ends[name]), partitions)
 	}
-	for n, p := range ends[name] {
-		if p.Offset > starts[name][n].Offset {
-			return nil, fmt.Errorf("topic %s exists and has records: it is restored already, or producers have written to it since. "+
-				"Deleting it first deletes those too; to keep them, read the old ones with thermocline replay --as-of", cli.Shown(name))
-		}
+
+	written, err := hasUnskippedOffsets(ctx, cl, name, starts, ends)
+	if err != nil {
+		return nil, fmt.Errorf("topic %s exists, and may have records: %w", cli.Shown(name), err)
 	}
+	if written {
+		return nil, fmt.Errorf("topic %s exists and has records: it is restored already, or producers have written to it since. "+
+			"Deleting it first deletes those too; to keep them, read the old ones with thermocline replay --as-of", cli.Shown(name))
+	}
+
 	described, err := adm.DescribeTopicConfigs(ctx, name)
 	if err != nil || len(described) == 0 { // who may write need not be allowed to read the settings
 		return nil, nil
