@@ -96,6 +96,29 @@ func TestChecksOfABackupNoticeThatItsSourceWasReplaced(t *testing.T) {
 	})
 }
 
+func TestVerifyNamesTheSiteThatHasTheClusterAfterGoingBack(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		backup := s.duplicate(s.to)
+		s.sleep(time.Minute)
+		s.promoteWithoutALoss()
+
+		_, _, err := restore.Rejoin(s.ctx, s.goingBack(), true)
+		s.must(err)
+		s.must(s.round(s.goingBack()))
+		_, _, _, err = s.open(s.bucket.Store, s.to.Store).AfterLoss(s.ctx)
+		s.must(err)
+
+		_, err = s.copier(restore.CopyOptions{To: backup.Store}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "has the cluster again")
+		_, err = s.copier(restore.CopyOptions{From: s.to.Store, To: backup.Store}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "was replaced at")
+
+		s.must(s.round(restore.CopyOptions{To: backup.Store}))
+		s.verify(s.bucket.Store, backup.Store)
+	})
+}
+
 func TestGoingBackChecksAgainWhenItIsRepeated(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.useRegistry(true)

@@ -71,11 +71,61 @@ func checkSourceLives(ctx context.Context, c *Copier, point *Point) error {
 		return fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
 
+	if err := checkPresentLife(ctx, c, point); err != nil {
+		return err
+	}
+
 	replacedAt, err := checkNotReplaced(ctx, &round{Copier: c, last: point}, time.Time{})
 	if errors.Is(err, ErrRefused) && replacedAt.Equal(point.AsOf) {
 		return nil
 	}
 	return err
+}
+
+// checkPresentLife is for a source that has another life of the cluster than a point. The handover for the point's
+// life is outdated then: after A, B and A again, it names B in both stores.
+func checkPresentLife(ctx context.Context, c *Copier, point *Point) error {
+	present, err := newestReadable(ctx, c.o.From, c.cluster)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	if present == nil || present.Owner == point.Owner {
+		return nil
+	}
+
+	replacedAt, err := checkNotReplaced(ctx, &round{Copier: c, last: &Point{Owner: present.Owner, Checkpoint: present.Number}}, time.Time{})
+	switch {
+	case errors.Is(err, ErrRefused) && replacedAt.Before(point.AsOf): // It is the store of an earlier site.
+		return nil
+	case err != nil:
+		return err
+	}
+
+	returned, err := hasReturned(ctx, c.o.From, present, point.Owner)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	if returned {
+		return fmt.Errorf("the source %s was replaced after the copy's checkpoint %d, and has the cluster again. "+
+			"Run `thermocline store copy` with the same stores, so that the copy catches up: %w", c.o.From, point.Checkpoint, ErrRefused)
+	}
+	return nil
+}
+
+// hasReturned tells whether another site has replaced a former life in a store, which is now a cluster's again.
+func hasReturned(ctx context.Context, store object.Store, present *format.Cut, former string) (bool, error) {
+	h, err := ReadHandover(ctx, store, present.Cluster, former)
+	if err != nil || !h.Final() {
+		return false, err
+	}
+
+	promotedHere, err := h.DecidedIn(ctx, store, present.Cluster, former)
+	if err != nil || promotedHere {
+		return false, err
+	}
+
+	copied, err := ReadLimit(ctx, store, present)
+	return copied == nil && err == nil, err
 }
 
 // verifier is one run of Verify.
