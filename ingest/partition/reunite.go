@@ -17,6 +17,8 @@ const EpochMargin = 1000
 type revival struct {
 	// late is the first number of a partition that only later segments told of; 0: there is none.
 	late format.PartitionRef
+	// ownTerm is Beginning.OwnTerm. Those of two shards tell by how much a move between them has raised an epoch base.
+	ownTerm uint64
 	// abandoned are the transactions that were so before this revival.
 	abandoned map[format.PartitionRef][]endedTransaction
 	// firstAborted is where the earliest transaction begins that this revival has aborted.
@@ -185,7 +187,7 @@ func (c copyOf) succeed(former copyOf) {
 	own := st.cold.bytes
 	st.logStart, st.loans, st.cold = was.logStart, former.in.loansOf(former.part), was.cold
 	st.cold.bytes += own
-	st.epochBase = stepped(was.epochBase, max(int64(former.in.term)-int64(c.in.term), 0)+EpochMargin)
+	st.epochBase = stepped(was.epochBase, max(int64(former.in.revival.ownTerm)-int64(c.in.revival.ownTerm), 0)+EpochMargin)
 	for _, e := range former.in.revival.abandoned[was.ref] {
 		c.in.abort(c.part, e.producer, e.first, e.marker)
 	}

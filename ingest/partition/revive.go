@@ -46,6 +46,8 @@ type Beginning struct {
 	// Index and Term are of the entry that the new log follows: both above all that the
 	// store has of the shard. Leader epochs follow the term.
 	Index, Term uint64
+	// OwnTerm is what Term would be if it had not been raised to that of other shards. 0 stands for Term.
+	OwnTerm uint64
 	// ProducerIDs is how many ids are left out.
 	ProducerIDs int64
 	// Past: the state is wanted as it was. A later segment may show that a log start has moved into
@@ -74,7 +76,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	if at.Index <= a.index || at.Term <= a.term {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
-	a.revival = revival{late: a.parts.nextRef, abandoned: map[format.PartitionRef][]endedTransaction{}}
+	a.revival = revival{late: a.parts.nextRef, ownTerm: cmp.Or(at.OwnTerm, at.Term), abandoned: map[format.PartitionRef][]endedTransaction{}}
 	if err := a.createLater(later); err != nil {
 		return nil, err
 	}

@@ -385,10 +385,15 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 		return err
 	}
 
+	leap := Above * (1 + o.unknownLives)
 	recorded := map[metadata.ShardID]uint64{}
+	var reached uint64
 	if !p.readOnly { // a shard that was rebuilt lately is in terms that no snapshot knows of
 		var err error
 		if recorded, err = insync.LastTerms(ctx, o.Store, p.Cluster); err != nil {
+			return err
+		}
+		if reached, err = termReachedByMoves(p.Plan, recorded, leap); err != nil {
 			return err
 		}
 	}
@@ -408,9 +413,9 @@ func (p *moment) load(ctx context.Context, o *Options, ids []uint32, newer map[u
 
 		rebuilt := ok && p.latest(o) && shard.LaterIncarnation(next.Term, s.State.Status().Term)
 		newTerm := func(known uint64) uint64 {
-			return max(known, recorded[metadata.ShardID(s.ID)]) + Above*(1+o.unknownLives)
+			return max(known, recorded[metadata.ShardID(s.ID)]) + leap
 		}
-		err := p.revive(ctx, o, s, reach[s.ID], next, newTerm)
+		err := p.revive(ctx, o, s, reach[s.ID], next, newTerm, reached+leap)
 		s.outdated = rebuilt || tiered > 0 && (tiered > s.Stored || s.ago > 0)
 		return err
 	})
@@ -571,8 +576,8 @@ func (p *moment) lends(s *Shard, k partition.Key) bool {
 
 // revive makes of a shard's snapshot the state with which it begins, with its segments up to an
 // index. next is its newest snapshot if no checkpoint names that. The new term is what begin makes
-// of the highest one that the bucket knows.
-func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, next format.Name, begin func(known uint64) uint64) (err error) {
+// of the highest one that the bucket knows, and leastTerm at least.
+func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, next format.Name, begin func(known uint64) uint64, leastTerm uint64) (err error) {
 	set := s.State
 	now := s.State.Status()
 	s.describe()
@@ -616,9 +621,10 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 
 	// Objects of the lives that the store knows nothing of may yet come, from a copier's last round.
 	s.at = partition.Beginning{
-		Index: (index>>lifeBits + 1 + o.unknownLives) << lifeBits,
-		Term:  begin(term),
-		Past:  !o.To.IsZero() && s.ago == 0,
+		Index:   (index>>lifeBits + 1 + o.unknownLives) << lifeBits,
+		Term:    max(begin(term), leastTerm),
+		OwnTerm: begin(term),
+		Past:    !o.To.IsZero() && s.ago == 0,
 
 		// A planned promotion takes the plan only if all shards have closed.
 		KeepOpen: o.closedFor != 0,

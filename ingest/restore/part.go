@@ -46,7 +46,7 @@ func (x Part) Look(ctx context.Context, o Options, term uint64) (*Shard, error) 
 	s := &Shard{ID: x.Shard, State: set}
 	p.rebuilt = true
 	p.Copy = nil // a cluster runs on this store
-	return s, p.revive(ctx, &o, s, all, format.Name{}, func(uint64) uint64 { return term })
+	return s, p.revive(ctx, &o, s, all, format.Name{}, func(uint64) uint64 { return term }, 0)
 }
 
 // Snapshot is the shard's newest state in the bucket, as it was stored; an empty one if there
