@@ -30,7 +30,7 @@
 // the former life may pass for something of the new one, though nobody knows all that it
 // has given out: Raft indexes go on in the next multiple of 2^32, terms, and with them
 // leader epochs and the names of objects, and producer ids at least 1,000,000 above the highest
-// known. A promotion leaps further with all three, over the lives that its copy may not know of.
+// known. In a copy it leaps further with all three, over the lives that the copy may not know of.
 // The highest term of any shard counts for all, since a partition may have moved there (epochs.go).
 // A data directory of the former life is refused (metadata.ClusterInfo.Life).
 //

@@ -176,6 +176,16 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := CheckNotFilling(ctx, o.Store); err != nil {
 		return nil, err
 	}
+
+	// A copy is as far behind for a restore as for a promotion.
+	copied, err := isCopy(ctx, o.Store, p.newest)
+	if err != nil {
+		return nil, err
+	}
+	if copied {
+		o.unknownLives = max(o.unknownLives, livesSinceCopy)
+	}
+
 	successor, err := knownSuccessor(ctx, p, &o)
 	if err != nil {
 		return nil, err
