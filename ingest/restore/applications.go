@@ -113,7 +113,7 @@ func warnOfLateCommits(p *Plan, o *Options) {
 
 	// Nothing tells these groups once the cluster runs again, so none is left out.
 	words := "WARNING: the groups %q return with commits that may be later than the time until which the records are complete. " +
-		"If one writes results to this cluster without transactions, some may be missing. Set it back before it runs: see \"Consumers after a loss\" in docs/recovery.md"
+		"If one writes results to this cluster, some may be missing, unless it commits its offsets in the same transactions. Set it back before it runs: see \"Consumers after a loss\" in docs/recovery.md"
 	for names := range slices.Chunk(groupsActiveAfter(p, safeCommitsUntil(p)), namesPerLine) {
 		o.Say(words, names)
 		words = "WARNING: the same holds for the groups %q"
