@@ -51,6 +51,7 @@
 // What had ended five minutes before anything is missing counts as whole, unless a marker is missing
 // that no deletion explains (baseline.go). Values
 // that compaction has dropped because such a transaction replaced them come back (compacted.go).
+// A planned promotion needs none of this: its shards are of one moment, and open transactions go on.
 //
 // # Objects in the store
 //
