@@ -35,6 +35,8 @@ type schemas struct {
 	copied map[schema.Place]versionState
 	// surveyed has the source's versions as the last survey has found them.
 	surveyed map[schema.Place]client.Version
+	// unfit names the chosen subjects of that survey that the target cannot have.
+	unfit []error
 	// wanted has the source's settings as that survey has found them, by subject.
 	wanted map[string]subjectSettings
 	// settings has those that the target is known to have, by subject.
@@ -118,6 +120,7 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	s.nameDeleted(ctx, versions, liveHere, allHere)
 
 	var list troubles
+	list.addAll(s.unfit...)
 	s.checkPurged(ctx, &list, versions, liveHere)
 	for _, v := range order {
 		list.add(judged(s.copyVersion(ctx, v, versions, 0)), "version %d of subject %s", v.Version, v.Subject)
@@ -187,13 +190,15 @@ func (s *schemas) chosenSubjects(ctx context.Context) ([]string, error) {
 	}
 
 	var chosen, leftOut []string
+	s.unfit = nil
 	for _, subject := range all {
 		err := schema.CheckSubject(subject)
 		switch {
 		case !s.subjects.has(subject):
 			leftOut = append(leftOut, subject)
 		case err != nil:
-			s.tell("not copied, so records that use it cannot be decoded here: %v", err)
+			s.unfit = append(s.unfit, stuck(fmt.Sprintf("%v. Its records would be decoded with another schema of the same id here, or not at all: "+
+				"to go on without this subject, name it in --exclude-subjects", err)))
 		default:
 			chosen = append(chosen, subject)
 		}
@@ -310,21 +315,34 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 	case err == nil:
 		err = s.same(ctx, v, ours)
 	case orNone(err) != nil:
+	case v.Deleted && s.refersToPurged(v, others, map[schema.Place]bool{}):
+		s.tell("the deleted version %d of subject %s is not copied: the source no longer has what it refers to", v.Version, v.Subject)
+		return nil
 	case s.dryRun:
 		err = cmp.Or(s.checkID(ctx, v), errSchemaMissing)
 	default:
-		err = s.importVersion(ctx, v)
-		if v.Deleted && schema.CodeOf(err) == schema.InvalidSchema { // what it referred to may be gone in the source
-			s.say.once("the deleted version %d of subject %s is not copied: %v", v.Version, v.Subject, err)
-			return nil
-		}
-		err = s.withAdvice(err, v)
+		err = s.withAdvice(s.importVersion(ctx, v), v)
 	}
 
 	if err == nil {
 		s.copied[placeOf(v)] = versionState{v.ID, ours.Deleted}
 	}
 	return err
+}
+
+// refersToPurged tells a version that decodes no record in the source either. Any other that is softly deleted still does.
+func (s *schemas) refersToPurged(v client.Version, others map[schema.Place]client.Version, seen map[schema.Place]bool) bool {
+	seen[placeOf(v)] = true
+
+	return slices.ContainsFunc(v.References, func(r schema.Reference) bool {
+		at := schema.Place{Subject: r.Subject, Version: r.Version}
+		if other, there := others[at]; there {
+			return !seen[at] && s.refersToPurged(other, others, seen)
+		}
+
+		wasSurveyed := s.subjects.has(r.Subject) && schema.CheckSubject(r.Subject) == nil
+		return wasSurveyed && r.Version != schema.Latest
+	})
 }
 
 func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
@@ -353,6 +371,10 @@ func (s *schemas) withAdvice(err error, v client.Version) error {
 			return fmt.Errorf("%w; it refers to the subject %s, which is left out: copy both or neither", err, r.Subject)
 		}
 	}
+
+	if v.Deleted {
+		err = fmt.Errorf("%w; it is softly deleted: if no record uses it, delete it permanently in the source", err)
+	}
 	return fmt.Errorf("%w; to go on without this subject, name it in --exclude-subjects", err)
 }
 
@@ -366,6 +388,11 @@ func (s *schemas) deleteVersion(ctx context.Context, v client.Version) error {
 
 	err := orNone(s.target.Do(ctx, http.MethodDelete, versionPath(placeOf(v)), nil, nil))
 	s.copied[placeOf(v)] = versionState{v.ID, err == nil}
+
+	// The registry's own advice is to delete the schema that refers to it, which the source still uses.
+	if schema.CodeOf(err) == schema.StillReferenced {
+		return stuck("a schema that is in use refers to it, so it cannot be deleted here: to keep it in use, name its subject in --exclude-subjects from now on")
+	}
 	return err
 }
 

@@ -284,3 +284,56 @@ func TestTheLastSurveyFindsAVersionThatWasReplacedBelowTheSameOne(t *testing.T) 
 		t.Errorf("expected a refusal, found %v", err)
 	}
 }
+
+// The records of a softly deleted version are still decoded by its id.
+func TestADeletedVersionIsLeftOutOnlyIfTheSourceCannotReadItEither(t *testing.T) {
+	const referring = `{"id":1,"schema":"\"int\"","references":[{"name":"r","subject":"%s","version":1}]}`
+
+	for name, c := range map[string]struct{ version, want string }{
+		"unreadable here":          {`{"id":1,"schemaType":"JSON","schema":"{\"$ref\":\"urn:elsewhere\"}"}`, "delete it permanently in the source"},
+		"its reference is omitted": {fmt.Sprintf(referring, "omitted"), "it refers to the subject omitted, which is left out"},
+		"its reference is gone":    {fmt.Sprintf(referring, "gone"), ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMigration(t, map[string]string{"/subjects/old/versions/1": c.version})
+			must(t, m.subjects.exclude.Set("omitted"))
+			m.source.expect("POST /subjects/old/versions "+intSchema, "")
+			m.source.expect("POST /subjects/omitted/versions "+longSchema, "")
+			m.source.expect("DELETE /subjects/old", "")
+
+			m.expect(m.start(false), c.want)
+			if c.want == "" {
+				m.expect(m.start(true), "")
+			}
+		})
+	}
+}
+
+// Each context counts its ids from 1, so the target would respond with a schema of the default one.
+func TestASubjectOfAnotherContextMustBeLeftOut(t *testing.T) {
+	m := newMigration(t, map[string]string{"/subjects": `[":.prod:a","a"]`})
+	m.source.expect("POST /subjects/a/versions "+intSchema, `"id":1,`)
+
+	m.expect(m.start(false), "--exclude-subjects")
+	m.target.expect("GET /subjects", `["a"]`)
+	m.expect(m.start(true), "--exclude-subjects")
+
+	must(t, m.subjects.exclude.Set(`:\..*`))
+	m.expect(m.start(false), "")
+	m.expect(m.start(true), "")
+}
+
+func TestTheAdviceForADeletedVersionThatIsReferredToWorks(t *testing.T) {
+	m := newMigration(t, map[string]string{
+		"/subjects/outer/versions/1": `{"id":2,"schema":"\"long\"","references":[{"name":"r","subject":"inner","version":1}]}`,
+	})
+	m.source.expect("POST /subjects/inner/versions "+intSchema, `"id":1,`)
+	m.source.expect("POST /subjects/outer/versions "+longSchema, `"id":2,`)
+	m.source.expect("DELETE /subjects/inner", "")
+	m.expect(m.start(false), "name its subject in --exclude-subjects")
+
+	must(t, m.subjects.exclude.Set("inner"))
+	m.expect(m.start(false), "")
+	m.expect(m.start(true), "")
+	m.target.expect("GET /schemas/ids/2", "inner")
+}
