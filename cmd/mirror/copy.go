@@ -126,6 +126,7 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	var written []*pair
 	room := l.most
 	for i, p := range pairs {
+		l.fetchWithoutEpoch(ctx, p, reads[i])
 		toAbort, err := l.findForgotten(ctx, p, reads[i])
 		if l.troubles.add(err, "%v in the source", p) {
 			p.last = lastBatch{} // The source may come back with another log.
@@ -272,7 +273,7 @@ func (last *lastBatch) follow(r *read, room *int, toAbort forgotten) (records []
 
 		b = toAbort.meet(b)
 		stamped := b.LeaderEpoch() >= last.epoch
-		if !stamped { // some brokers write -1
+		if !stamped { // Some brokers write -1, and epochs may fall.
 			b.Stamp(b.BaseOffset(), last.epoch)
 		}
 		add(b, stamped)

@@ -52,6 +52,8 @@ type position struct {
 	outdated bool
 	// outOfRange tells that from lies beyond the end of the source's log, where a consumer is told to begin anew.
 	outOfRange bool
+	// epochFell tells that the batches before from have a higher leader epoch in the copy than in the source.
+	epochFell bool
 }
 
 // commit names a group's offset in a partition of the target.
@@ -129,6 +131,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 	m.notes.warnOfDenied()
 
 	if s.add(m.source.findOutOfRange(ctx, list), "the ends of the source's partitions") {
+		return nil
+	}
+	if s.add(m.findFallenEpochs(ctx, list), "the leader epochs of the groups' offsets") {
 		return nil
 	}
 	return list
@@ -288,6 +293,9 @@ func (p *position) wanted() kadm.Offset {
 	if o.TopicID = p.pair.to.id; o.At > end && !p.outOfRange {
 		o.At, o.LeaderEpoch = end, -1
 	}
+	if p.epochFell {
+		o.LeaderEpoch = -1
+	}
 	return o
 }
 
@@ -307,7 +315,8 @@ func (p *position) next() int64 {
 // isDue tells whether the offset in the target must change. It goes back only if it is a copy, or was set back there:
 // any other may be of a group that has moved already, and read on.
 func (p *position) isDue() bool {
-	return p.isBehind() || p.to.At > p.wanted().At && p.followsBack() || p.outdated
+	hasFallenEpoch := p.epochFell && p.copied && p.to.LeaderEpoch >= 0
+	return p.isBehind() || p.to.At > p.wanted().At && p.followsBack() || p.outdated || hasFallenEpoch
 }
 
 // followGroups commits the source's offsets in the target. With follow it takes one group after the other, and

@@ -67,13 +67,24 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 	source := cursor{m.source, read{log: &p.from, offset: start}, p.to.end}
 	target := cursor{m.target, read{log: &p.to, offset: start}, p.to.end}
 	deleted := newDeletedKeys()
+
+	// The epochs of the copy's last two batches.
+	var before, latest int32 = -1, -1
+	hasRecords := func(b batch.Batch) bool {
+		before, latest = latest, b.LeaderEpoch()
+		if before < 0 && b.BaseOffset() > 0 { // The batch before it is gone.
+			before = latest
+		}
+		return b.Count() > 0
+	}
+
 	for {
 		theirs, err := source.next(ctx)
 		if err != nil {
 			return fmt.Errorf("reading the source: %w", err)
 		}
-		ours, err := target.next(ctx)
-		for ; ours != nil && (theirs == nil || ours.LastOffset() < theirs.BaseOffset()); ours, err = target.next(ctx) {
+		ours, err := target.find(ctx, hasRecords)
+		for ; ours != nil && (theirs == nil || ours.LastOffset() < theirs.BaseOffset()); ours, err = target.find(ctx, hasRecords) {
 			if !p.compacted {
 				return stuck(fmt.Sprintf("only the target has records at offset %d: %s", ours.BaseOffset(), startAnew))
 			}
@@ -86,7 +97,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 			return fmt.Errorf("reading the target: %w", err)
 		case theirs == nil:
 			return deleted.check(ctx, &target, &source)
-		case ours == nil || !sameBatch(theirs, ours, p.compacted):
+		case ours == nil || !sameBatch(raised(theirs, before), ours, p.compacted):
 			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
 		}
 		if err := deleted.add(ours, theirs); err != nil {
