@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -408,4 +409,59 @@ func TestAnIdleCopierAsksLittle(t *testing.T) {
 			s.failf("the copy ends at %d, expected %d", got.end, p.end)
 		}
 	})
+}
+
+// hasty is a source whose cluster writes a checkpoint in the time that it takes to read or list some objects below a prefix.
+type hasty struct {
+	object.Store
+	scene  scene
+	prefix string
+	work   atomic.Int64
+}
+
+func (h *hasty) count(key string) {
+	if strings.HasPrefix(key, h.prefix) {
+		h.work.Add(1)
+	}
+}
+
+func (h *hasty) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	h.count(key)
+	return h.Store.GetRange(ctx, key, offset, p)
+}
+
+func (h *hasty) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	const between = 10
+
+	if prefix == format.CutPrefix(clusterID) {
+		if h.work.Swap(0) > between {
+			h.scene.grow(1)
+		}
+		return h.Store.List(ctx, prefix, after, fn)
+	}
+
+	return h.Store.List(ctx, prefix, after, func(i object.Info) bool {
+		h.count(i.Key)
+		return fn(i)
+	})
+}
+
+// A round begins again for each new checkpoint. If it then repeated all its reading, it would never end.
+func TestACopyCatchesUpWithMoreThanItReadsBetweenTwoCheckpoints(t *testing.T) {
+	for name, prefix := range map[string]string{"checkpoints": format.CutPrefix(clusterID), "segments": format.Prefix(clusterID, format.KindSegment)} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				for range 2 { // the first copy, and one after a pause
+					for range 20 {
+						s.grow(1)
+					}
+
+					s.must(s.round(restore.CopyOptions{From: &hasty{Store: s.bucket.Store, scene: s, prefix: prefix}}))
+					if !s.drillPasses(s.to.Store) || !s.gives(s.to, s.restoreFrom(s.bucket)) {
+						s.failf("the copy fails the drill, or gives less than its source. It lacks %v", without(s.bucket.Keys(), s.to.Keys()))
+					}
+				}
+			})
+		})
+	}
 }

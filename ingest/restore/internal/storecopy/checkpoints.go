@@ -71,6 +71,7 @@ func (r *round) readCheckpoints(ctx context.Context) error {
 		r.passedOver = r.last.Checkpoint
 	}
 
+	r.read.checkpoints = map[object.Info]*checkpoint{}
 	left := int64(checkpointsBytes)
 	for _, info := range slices.Backward(listed) {
 		if left -= info.Size; left < 0 && len(r.fresh) > 0 {
@@ -91,7 +92,7 @@ func (r *round) readCheckpoints(ctx context.Context) error {
 		if len(r.fresh) > 0 && c.Owner != r.fresh[0].Owner {
 			break
 		}
-		r.fresh = append(r.fresh, c)
+		r.fresh, r.read.checkpoints[info] = append(r.fresh, c), c
 	}
 	slices.Reverse(r.fresh)
 
@@ -226,6 +227,10 @@ func copyClaims(ctx context.Context, r *round) error {
 }
 
 func (r *round) readCheckpoint(ctx context.Context, info object.Info) (*checkpoint, error) {
+	if c := r.outdated.checkpoints[info]; c != nil {
+		return c, nil
+	}
+
 	body := make([]byte, info.Size)
 	if err := r.transfer.read(ctx, info.Key, 0, body); err != nil {
 		return nil, err

@@ -78,6 +78,8 @@ type Copier struct {
 	manifests map[format.Name]*format.Manifest
 	// arrived are those of the snapshots that this round has copied or found, in any attempt.
 	arrived map[format.Name]*format.Manifest
+	// outdated is what this round's last attempt had read, if a new checkpoint has ended it.
+	outdated reading
 	// schemasAfter is the key of the last entry of the schema log that is known to be in the copy.
 	schemasAfter string
 	// copiedTables has the last version of each table that is known to be in the copy, by its prefix.
@@ -99,6 +101,15 @@ type Copier struct {
 	aborted time.Time
 
 	sweeper sweeper
+}
+
+// reading is what an attempt has read of the source. The next one reads only the rest: it would never
+// end if all of it takes longer than the pause between two checkpoints.
+type reading struct {
+	checkpoints map[object.Info]*checkpoint
+	// tails are by shard, and of the life of the cluster that owner names.
+	tails map[uint32]*tail
+	owner string
 }
 
 // New returns a Copier. It sends no request.
@@ -127,7 +138,7 @@ func (c *Copier) Round(ctx context.Context) (Point, error) {
 // round tells whether any shard has gone on. Unless the cluster is busy, it looks for segments only
 // if a new checkpoint has new snapshots.
 func (c *Copier) round(ctx context.Context, busy bool) (news bool, err error) {
-	defer func() { c.arrived = nil }()
+	defer func() { c.arrived, c.outdated = nil, reading{} }()
 
 	for left := attemptsMax; ; left-- {
 		news, err = c.attempt(ctx, busy)
@@ -163,6 +174,12 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	abortUploads(ctx, c)
 
 	r := &round{Copier: c, last: c.state.Newest(), isRepeated: c.following && !opened}
+	defer func() {
+		if c.outdated = (reading{}); errors.Is(err, errOutdated) {
+			c.outdated = r.read
+		}
+	}()
+
 	if err := r.readCheckpoints(ctx); err != nil {
 		return false, err
 	}
@@ -247,6 +264,8 @@ type round struct {
 	next Point
 	// fresh are the checkpoints to be copied, the oldest first.
 	fresh []*checkpoint
+	// read is kept for the next attempt.
+	read reading
 	// claims are the founding claims to be copied.
 	claims []object.Info
 	// lastUnchanged tells that the source lists the checkpoint of last as it did when that was copied.

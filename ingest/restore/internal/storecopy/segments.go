@@ -99,6 +99,7 @@ func (r *round) copySegments(ctx context.Context) error {
 // checkpoint: the source has merged earlier ones, and what is left of them comes with the snapshots' references.
 func (r *round) tails() (tails []*tail) {
 	follows := len(r.fresh) == 0 || !r.apart && r.fresh[0].Number == r.last.Checkpoint+1
+	r.read.tails, r.read.owner = map[uint32]*tail{}, r.next.Owner
 
 	for _, id := range slices.Sorted(maps.Keys(r.next.Shards)) {
 		reach := r.next.Shards[id]
@@ -106,10 +107,25 @@ func (r *round) tails() (tails []*tail) {
 		if !follows && r.fresh[0].tiered(id) > t.floor {
 			t.floor, t.skips = r.fresh[0].tiered(id), true
 		}
-		tails = append(tails, t)
+		if earlier := r.outdated.tails[id]; earlier != nil && r.outdated.owner == r.next.Owner {
+			t.resume(earlier)
+		}
+		tails, r.read.tails[id] = append(tails, t), t
 	}
 	return tails
 }
+
+// resume takes over what an earlier attempt has listed, unless that has left out segments which are wanted now.
+func (t *tail) resume(earlier *tail) {
+	if earlier.skips && (!t.skips || t.floor < earlier.floor) {
+		return
+	}
+
+	t.listed, t.hasLast = earlier.listed, earlier.hasLast
+	t.segments = slices.DeleteFunc(earlier.segments, func(s *segment) bool { return !t.wants(s.name) })
+}
+
+func (t *tail) wants(segment format.Name) bool { return !t.skips || segment.Number > t.floor }
 
 // listTails lists until nothing new comes. A partition may have moved between the listings of two
 // shards, and the later one's records are of no use without the earlier one's.
@@ -167,7 +183,7 @@ func (r *round) listTail(ctx context.Context, t *tail, limit *Point) error {
 		}
 
 		t.listed = max(t.listed, key)
-		if !t.skips || name.Number > t.floor {
+		if t.wants(name) {
 			t.segments = append(t.segments, &segment{name: name, size: i.Size})
 		}
 		return true
