@@ -46,7 +46,16 @@ func lookUpLeaders(ctx context.Context, client *kgo.Client, topic string) (*topi
 // fetch sends one request for partitions that have the same leader. The first partition with records
 // gets at least one batch, however large that is.
 func (t *topicLeaders) fetch(ctx context.Context, maxBytes int32, wanted ...kmsg.FetchRequestTopicPartition) ([]kmsg.FetchResponseTopicPartition, error) {
-	leader, ok := t.leaders[wanted[0].Partition]
+	got, err := t.fetchTopics(ctx, wanted[0].Partition, maxBytes, []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: wanted}})
+	if err != nil {
+		return nil, err
+	}
+	return got[0].Partitions, nil
+}
+
+// fetchTopics sends a request for any topics to the leader of one of this topic's partitions.
+func (t *topicLeaders) fetchTopics(ctx context.Context, partition, maxBytes int32, topics []kmsg.FetchRequestTopic) ([]kmsg.FetchResponseTopic, error) {
+	leader, ok := t.leaders[partition]
 	if !ok {
 		return nil, kerr.LeaderNotAvailable
 	}
@@ -57,7 +66,7 @@ func (t *topicLeaders) fetch(ctx context.Context, maxBytes int32, wanted ...kmsg
 	if t.committed {
 		req.IsolationLevel = 1
 	}
-	req.Topics = []kmsg.FetchRequestTopic{{Topic: t.name, TopicID: t.id, Partitions: wanted}}
+	req.Topics = topics
 
 	resp, err := req.RequestWith(ctx, t.client.Broker(int(leader)))
 	if err != nil {
@@ -66,7 +75,7 @@ func (t *topicLeaders) fetch(ctx context.Context, maxBytes int32, wanted ...kmsg
 	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 { // throttled
 		return nil, kerr.RequestTimedOut
 	}
-	return resp.Topics[0].Partitions, nil
+	return resp.Topics, nil
 }
 
 // fetchFrom is one partition's part of a fetch.

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/broker"
@@ -36,7 +37,10 @@ import (
 const (
 	// drillStartWithin bounds the start of the throw-away cluster.
 	drillStartWithin = 2 * time.Minute
-	// drillReaders is how many partitions are read at the same time, each in responses of drillBytes.
+	// drillTogether is how many partitions one fetch asks for. A segment may have little of each, and only
+	// partitions that are fetched together share a GET.
+	drillTogether = 2048
+	// drillReaders is how many partitions are decoded at the same time. A response has up to drillBytes for each reader.
 	drillReaders = 8
 	drillBytes   = 4 << 20
 	// drillPatience is how long a partition may bring nothing but errors.
@@ -208,7 +212,7 @@ type drill struct {
 
 	// last is the latest rehearsal that was read, and left what it could not give.
 	last *rehearsal
-	left []unread
+	left []*unread
 }
 
 func (d *drill) readCopy(ctx context.Context) error {
@@ -297,12 +301,12 @@ func (d *drilled) readRest(ctx context.Context, promotion *restore.Promotion, r 
 }
 
 // stillKept returns as much of what is unread as a later checkpoint's partitions have.
-func stillKept(left []unread, later []restore.Returning) (kept []restore.Returning) {
+func stillKept(left []*unread, later []restore.Returning) (kept []restore.Returning) {
 	type name struct {
 		topic     string
 		partition int32
 	}
-	wanted := map[name]unread{}
+	wanted := map[name]*unread{}
 	for _, u := range left {
 		wanted[name{u.Topic, u.Partition}] = u
 	}
@@ -316,7 +320,7 @@ func stillKept(left []unread, later []restore.Returning) (kept []restore.Returni
 	return kept
 }
 
-func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) []unread {
+func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *kgo.Client, partitions []restore.Returning) []*unread {
 	reader := &drillReader{fetcher: newLeaderFetcher(client)}
 	stop := cli.ReportProgress(progress, func(final bool) string {
 		if final {
@@ -325,37 +329,112 @@ func (d *drilled) readRecords(ctx context.Context, progress io.Writer, client *k
 		return fmt.Sprintf("%d of %d partitions read, %d records", reader.done.Load(), len(partitions), reader.records.Load())
 	})
 
-	left := make([]unread, len(partitions))
-	var g errgroup.Group
-	g.SetLimit(drillReaders)
+	left := make([]*unread, len(partitions))
 	for i, p := range partitions {
-		g.Go(func() error {
-			err := reader.read(ctx, &p, d.Sampled)
-			left[i] = unread{p, err}
-			reader.done.Add(1)
-			return nil
-		})
+		left[i] = &unread{Returning: p}
 	}
-	_ = g.Wait() // the failures are noted
+	for together := range slices.Chunk(left, drillTogether) {
+		reader.readAll(ctx, together, d.Sampled)
+	}
 	stop()
 
 	d.Records += reader.records.Load()
 	d.Bytes += reader.bytes.Load()
-	return slices.DeleteFunc(left, func(u unread) bool { return u.why == nil })
+	return slices.DeleteFunc(left, func(u *unread) bool { return u.why == nil })
 }
 
-// read reads a partition up to the end that the restore has promised. If it fails, p begins where it has.
-func (r *drillReader) read(ctx context.Context, p *restore.Returning, sampled bool) error {
-	for p.Start < p.End {
-		next, err := r.fetchPatiently(ctx, *p)
-		if err != nil {
-			r.failed.Store(true)
-			return fmt.Errorf("offset %d cannot be read: %w", p.Start, err)
+// readAll reads partitions up to the ends that the restore has promised. One that fails begins where it has.
+func (r *drillReader) readAll(ctx context.Context, partitions []*unread, sampled bool) {
+	open := slices.Clone(partitions)
+	for {
+		before := len(open)
+		open = slices.DeleteFunc(open, func(u *unread) bool { return u.why != nil || u.Start >= u.End })
+		r.done.Add(int64(before - len(open)))
+		if len(open) == 0 {
+			return
 		}
 
-		if p.Start = next; sampled && next < p.End {
-			p.Start = p.End - 1
+		var g errgroup.Group
+		g.SetLimit(drillReaders)
+		for u, batches := range r.fetchTogether(ctx, open) {
+			g.Go(func() error {
+				u.why = r.read(ctx, &u.Returning, batches, sampled)
+				return nil
+			})
 		}
+		_ = g.Wait() // the failures are noted
+	}
+}
+
+// fetchTogether returns the batches of the partitions that have had a turn, and none for those that have failed.
+// If the whole fetch brings nothing, that counts for all.
+func (r *drillReader) fetchTogether(ctx context.Context, open []*unread) map[*unread][]byte {
+	turns, err := r.fetchTurns(ctx, open)
+	if err == nil && len(turns) > 0 {
+		return turns
+	}
+
+	failed := map[*unread][]byte{}
+	for _, u := range open {
+		failed[u] = nil
+	}
+	return failed
+}
+
+// fetchTurns sends one request for all topics, since the throw-away cluster has one broker.
+func (r *drillReader) fetchTurns(ctx context.Context, open []*unread) (map[*unread][]byte, error) {
+	type name struct {
+		topic     [16]byte
+		partition int32
+	}
+	asked := map[name]*unread{}
+
+	var topics []kmsg.FetchRequestTopic
+	var t *topicLeaders
+	for _, u := range open {
+		if t == nil || t.name != u.Topic {
+			var err error
+			if t, err = r.fetcher.leadersOf(ctx, u.Topic); err != nil {
+				return nil, err
+			}
+			topics = append(topics, kmsg.FetchRequestTopic{Topic: t.name, TopicID: t.id})
+		}
+
+		last := &topics[len(topics)-1]
+		last.Partitions = append(last.Partitions, fetchFrom(u.Partition, u.Start, drillBytes))
+		asked[name{t.id, u.Partition}] = u
+	}
+
+	got, err := t.fetchTopics(ctx, open[len(open)-1].Partition, drillReaders*drillBytes, topics)
+
+	turns := map[*unread][]byte{}
+	for _, topic := range got {
+		for _, p := range topic.Partitions {
+			switch u := asked[name{topic.TopicID, p.Partition}]; {
+			case u == nil:
+			case p.ErrorCode != 0:
+				turns[u] = nil
+			case len(p.RecordBatches) > 0:
+				turns[u] = p.RecordBatches
+			}
+		}
+	}
+	return turns, err
+}
+
+// read moves a partition's start beyond its batches. If it has got none that can be decoded, it is fetched alone, which tells why.
+func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []byte, sampled bool) error {
+	next, err := r.count(batches, p.Start)
+	if err != nil {
+		next, err = r.fetchPatiently(ctx, *p)
+	}
+	if err != nil {
+		r.failed.Store(true)
+		return fmt.Errorf("offset %d cannot be read: %w", p.Start, err)
+	}
+
+	if p.Start = next; sampled && next < p.End {
+		p.Start = p.End - 1
 	}
 	return nil
 }
@@ -375,14 +454,15 @@ func (r *drillReader) fetch(ctx context.Context, p restore.Returning, offset int
 	if err != nil {
 		return offset, err
 	}
-	if len(batches) == 0 {
-		return offset, errors.New("the response has no records")
-	}
 	return r.count(batches, offset)
 }
 
 // count decodes the records of whole batches from an offset on.
 func (r *drillReader) count(batches []byte, offset int64) (next int64, _ error) {
+	if len(batches) == 0 {
+		return offset, errors.New("the response has no records")
+	}
+
 	var records int64
 	for rest := batches; len(rest) > 0; {
 		b, after, err := batch.Next(rest)

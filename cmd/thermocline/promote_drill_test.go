@@ -36,7 +36,7 @@ func TestTheDrillIsPatientWithOnePartitionOnly(t *testing.T) {
 	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
 	for number := range int32(2) {
 		fetches.Store(0)
-		err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", Partition: number, End: 1}, false)
+		err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", Partition: number, End: 1}, nil, false)
 		if retried := fetches.Load() > 1; err == nil || retried != (number == 0) {
 			t.Errorf("partition %d: found %d fetches and the error %v", number, fetches.Load(), err)
 		}
@@ -60,8 +60,40 @@ func TestTheDrillRepeatsAFetchThatHasTimedOut(t *testing.T) {
 	})
 
 	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
-	if err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", End: 1}, false); err != nil || fetches.Load() != 2 {
+	if err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", End: 1}, nil, false); err != nil || fetches.Load() != 2 {
 		t.Errorf("expected a second fetch, found %d and the error %v", fetches.Load(), err)
+	}
+}
+
+// A fetch of one partition costs a GET for each segment, however little that has of it.
+func TestTheDrillFetchesPartitionsTogether(t *testing.T) {
+	t.Parallel()
+
+	// Partition 7 fails once, 8 is lost from its second record on, and 9 never gets a turn.
+	var failed atomic.Bool
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		switch {
+		case wanted.Partition == 7 && !failed.Swap(true), wanted.Partition == 8 && wanted.FetchOffset > 0:
+			p.ErrorCode = kerr.KafkaStorageError.Code
+		case wanted.Partition != 9:
+			p.RecordBatches = batchAt(wanted.FetchOffset, 0)
+		}
+	})
+
+	var partitions []restore.Returning
+	for number := range int32(widePartitions) {
+		partitions = append(partitions, restore.Returning{Topic: "wide", Partition: number, End: 3})
+	}
+
+	var report drilled
+	left := report.readRecords(t.Context(), io.Discard, c.client, partitions)
+	if len(left) != 2 || left[0].Partition != 8 || left[0].Start != 1 || left[1].Partition != 9 || report.Records != 3*widePartitions-5 {
+		t.Errorf("expected all but 5 records of the partitions 8 and 9, found %d records and %d failures", report.Records, len(left))
+	}
+
+	patient := int64(drillPatience / drillAgain)
+	if fetches := c.fetches.Load(); fetches > patient+10 {
+		t.Errorf("expected at most %d fetches, found %d", patient+10, fetches)
 	}
 }
 
