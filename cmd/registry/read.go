@@ -67,6 +67,11 @@ func (c *call) find() (*schema.Definition, *schema.State, error) {
 		if err != nil {
 			return nil, nil, schema.Errorf(schema.SchemaNotFound, "expected a schema's id, found %.40q", c.r.PathValue("id"))
 		}
+
+		// Each context counts its ids by itself, so the caller would decode its records with another schema.
+		if subject := c.query.Get("subject"); namesOtherContext(subject) {
+			return nil, nil, schema.Errorf(schema.SchemaNotFound, "%s not found in the context of %.100q: this registry has only the default context", tag, subject)
+		}
 	}
 
 	d, s, err := c.log.Find(c.ctx, tag)
@@ -80,6 +85,13 @@ func (c *call) find() (*schema.Definition, *schema.State, error) {
 		err = c.refuse("DESCRIBE on a topic whose subject has " + tag.String())
 	}
 	return d, s, err
+}
+
+// namesOtherContext tells a subject such as ":.shop:orders-value" from one of the default context, such as ":.:orders-value".
+func namesOtherContext(subject string) bool {
+	qualified, ok := strings.CutPrefix(subject, ":.")
+	name, _, _ := strings.Cut(qualified, ":")
+	return ok && name != ""
 }
 
 func getSchema(c *call) (any, error) {

@@ -83,6 +83,18 @@ func play(t *testing.T, s *httptest.Server, script string) (last []byte) {
 	return last
 }
 
+func TestAnIDOfAnotherContextIsNotFound(t *testing.T) {
+	play(t, serve(t, &gate.Rules{}), `
+		POST /subjects/t-value/versions {$one} => 200 "id":1,
+		GET /schemas/ids/1?subject=u-value => 200
+		GET /schemas/ids/1?subject=:.: => 200
+		GET /schemas/ids/1?subject=:.:t-value => 200
+		GET /schemas/ids/1?subject=:*: => 200
+		GET /schemas/ids/1?subject=:.shop:t-value => 404 40403 context
+		GET /schemas/ids/1/schema?subject=:.shop => 404 40403 context
+		GET /schemas/ids/1/versions?subject=:.shop: => 404 40403 context`)
+}
+
 func TestSubjectsAndLevels(t *testing.T) {
 	play(t, serve(t, &gate.Rules{}), `
 		GET /subjects => 200 []
