@@ -57,9 +57,14 @@ var timestampLimits = []string{"message.timestamp.before.max.ms", "message.times
 
 // translate writes the source's settings as the target does.
 func (c config) translate() {
-	if size := c["retention.bytes"]; strings.HasPrefix(size.MaybeValue(), "-") {
-		size.Value = kadm.StringPtr("-1")
-		c["retention.bytes"] = size
+	// Any negative retention keeps everything. Older Kafkas take any for retention.ms too, and a segment.ms of 0.
+	for name, one := range c {
+		if isRetention(name) && strings.HasPrefix(one.MaybeValue(), "-") {
+			one.Value = kadm.StringPtr("-1")
+		} else if name == "segment.ms" && one.MaybeValue() == "0" {
+			one.Value = kadm.StringPtr("1")
+		}
+		c[name] = one
 	}
 
 	// Before Kafka 3.6, one setting limits timestamps in both directions. Until 4.0 it still holds for a direction
