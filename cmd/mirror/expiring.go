@@ -330,10 +330,15 @@ func (c *cluster) firstKept(ctx context.Context, pairs []*pair) (map[*pair]kadm.
 }
 
 func firstKeptRequest(pairs []*pair, now int64) *kmsg.ListOffsetsRequest {
+	return listOffsetsRequest(pairs, func(p *pair) int64 { return now - p.retentionMillis })
+}
+
+// listOffsetsRequest suits either cluster, since a pair has the same name and number in both.
+func listOffsetsRequest(pairs []*pair, timestampOf func(*pair) int64) *kmsg.ListOffsetsRequest {
 	byTopic := map[string][]kmsg.ListOffsetsRequestTopicPartition{}
 	for _, p := range pairs {
 		asked := kmsg.NewListOffsetsRequestTopicPartition()
-		asked.Partition, asked.Timestamp = p.to.partition, now-p.retentionMillis
+		asked.Partition, asked.Timestamp = p.to.partition, timestampOf(p)
 		byTopic[p.to.topic] = append(byTopic[p.to.topic], asked)
 	}
 
@@ -344,7 +349,7 @@ func firstKeptRequest(pairs []*pair, now int64) *kmsg.ListOffsetsRequest {
 	return req
 }
 
-// listedIn returns what the target has found by time. If it has no such record, that is the copy's end.
+// listedIn returns what a cluster has found by time. If it has no such record, that is the copy's end.
 func (p *pair) listedIn(resp *kmsg.ListOffsetsResponse) (kadm.ListedOffset, error) {
 	for _, t := range resp.Topics {
 		for _, found := range t.Partitions {

@@ -1,8 +1,13 @@
 package mirror
 
 import (
+	"io"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -22,5 +27,48 @@ func TestValuesThatOnlyOlderKafkasTakeAreCopied(t *testing.T) {
 		if len(changes) != 1 || *changes[0].Value != test.here {
 			t.Errorf("%s=%s: expected it to be copied as %s, found %d changes, and %q left out", test.name, test.there, test.here, len(changes), leftOut)
 		}
+	}
+}
+
+// alsoAnswering gives a faked cluster own answers to a second kind of request.
+func alsoAnswering(key kmsg.Key, answer func(kmsg.Request) kmsg.Response) func(*kfake.Cluster) {
+	return func(c *kfake.Cluster) {
+		c.ControlKey(key.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			resp := answer(req)
+			resp.SetVersion(req.GetVersion())
+			return resp, nil, true
+		})
+	}
+}
+
+func silent() voice { return voice{out: io.Discard, held: map[string]time.Time{}} }
+
+func TestUnreplicatedRecordsAreFoundWithoutLeaderEpochs(t *testing.T) {
+	listed := alsoAnswering(kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+		ends := []kmsg.ListOffsetsResponseTopicPartition{{Offset: 5}}
+		if req.(*kmsg.ListOffsetsRequest).ReplicaID == -2 {
+			ends[0].Offset = 8
+		}
+		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: "t", Partitions: ends}}}
+	})
+
+	for name, end := range map[string]kmsg.OffsetForLeaderEpochResponseTopicPartition{
+		"no such epoch":    {LeaderEpoch: -1, EndOffset: -1},
+		"only for brokers": {ErrorCode: kerr.ClusterAuthorizationFailed.Code},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source := faked(t, "source", kmsg.OffsetForLeaderEpoch, func(kmsg.Request) kmsg.Response {
+				ends := []kmsg.OffsetForLeaderEpochResponseTopicPartition{end}
+				return &kmsg.OffsetForLeaderEpochResponse{Topics: []kmsg.OffsetForLeaderEpochResponseTopic{{Topic: "t", Partitions: ends}}}
+			}, listed)
+			s := &survey{
+				mirrors: []*topic{{name: "t", from: kadm.TopicDetail{Partitions: kadm.PartitionDetails{0: {LeaderEpoch: -1}}}}},
+				pairs:   []*pair{{from: log{topic: "t", end: 5}, to: log{topic: "t", end: 5}}},
+			}
+
+			cuttingOver{&mirror{source: source, say: silent()}}.checkLogEnds(t.Context(), s)
+			expectTrouble(t, s, "offsets 5 to 7")
+		})
 	}
 }

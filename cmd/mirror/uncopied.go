@@ -22,20 +22,55 @@ func (m cuttingOver) checkLogEnds(ctx context.Context, s *survey) {
 	}
 	ends, failure := m.source.OffsetForLeaderEpoch(ctx, request)
 
+	var untold []*pair
 	for _, p := range s.pairs {
 		end, listed := ends[p.from.topic][p.from.partition]
 		if !listed {
 			end.Err = cmp.Or(failure, errUnanswered)
 		}
 
-		// An old source, which has no topic ids, may not serve this request to clients.
-		switch {
-		case lasts(end.Err), !listed && p.from.id == kadm.TopicID{}:
-			m.say.once("warning: the source does not tell whether it has records that are not replicated yet: %v", end.Err)
-		case s.add(end.Err, "the end of %v in the source", p):
-		case end.EndOffset > p.to.end:
-			s.add(fmt.Errorf("the offsets %d to %d cannot be read until its replicas have them: see to its in-sync replicas", p.to.end, end.EndOffset-1), "%v in the source", p)
+		// An old source, which has no topic ids, may not serve this request to clients. One that does answers -1
+		// if it has not told its leader epoch, as before Kafka 2.1, or if the topic's message format has none.
+		if lasts(end.Err) || !listed && p.from.id == (kadm.TopicID{}) || end.Err == nil && end.EndOffset < 0 {
+			untold = append(untold, p)
+		} else {
+			s.checkLogEnd(p, end.EndOffset, end.Err)
 		}
+	}
+	m.checkListedLogEnds(ctx, s, untold)
+}
+
+// debuggingReplica is the replica id for which Kafka lists the end of a log, and not its high watermark.
+const debuggingReplica = -2
+
+// checkListedLogEnds is checkLogEnds without leader epochs.
+func (m cuttingOver) checkListedLogEnds(ctx context.Context, s *survey, pairs []*pair) {
+	const latest = -1
+
+	for some := range slices.Chunk(pairs, lanePartitions) {
+		req := listOffsetsRequest(some, func(*pair) int64 { return latest })
+		req.ReplicaID = debuggingReplica
+		resp, failure := req.RequestWith(ctx, m.source.raw)
+
+		for _, p := range some {
+			end, err := kadm.ListedOffset{}, failure
+			if failure == nil {
+				end, err = p.listedIn(resp)
+			}
+
+			if lasts(err) {
+				m.say.once("warning: the source does not tell whether it has records that are not replicated yet: %v", err)
+			} else {
+				s.checkLogEnd(p, end.Offset, err)
+			}
+		}
+	}
+}
+
+// checkLogEnd takes the source's answer for one partition.
+func (s *survey) checkLogEnd(p *pair, end int64, err error) {
+	if !s.add(err, "the end of %v in the source", p) && end > p.to.end {
+		s.add(fmt.Errorf("the offsets %d to %d cannot be read until its replicas have them: see to its in-sync replicas", p.to.end, end-1), "%v in the source", p)
 	}
 }
 
