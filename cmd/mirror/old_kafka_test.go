@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,5 +71,33 @@ func TestUnreplicatedRecordsAreFoundWithoutLeaderEpochs(t *testing.T) {
 			cuttingOver{&mirror{source: source, say: silent()}}.checkLogEnds(t.Context(), s)
 			expectTrouble(t, s, "offsets 5 to 7")
 		})
+	}
+}
+
+func TestHiddenGroupsAreNoticedWithoutDescribeCluster(t *testing.T) {
+	unserved := func(kmsg.Request) kmsg.Response {
+		return &kmsg.DescribeClusterResponse{ErrorCode: kerr.UnsupportedVersion.Code}
+	}
+
+	for name, test := range map[string]struct {
+		code    int16
+		refused bool
+	}{
+		"with the right":        {0, false},
+		"without an authorizer": {kerr.SecurityDisabled.Code, false},
+		"without the right":     {kerr.ClusterAuthorizationFailed.Code, true},
+	} {
+		source := faked(t, "source", kmsg.DescribeCluster, unserved, alsoAnswering(kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response {
+			return &kmsg.DescribeACLsResponse{ErrorCode: test.code}
+		}))
+
+		var said strings.Builder
+		m := &mirror{source: source, say: voice{out: &said, held: map[string]time.Time{}}}
+		s := &survey{fromCoordinators: 50}
+		m.checkHiddenGroups(t.Context(), s, nil)
+
+		if found := s.first(); !refusesWith(found, test.refused, "DESCRIBE on the cluster") || said.Len() > 0 {
+			t.Errorf("%s: expected a refusal: %t, and no warning, found %v and %q", name, test.refused, found, said.String())
+		}
 	}
 }

@@ -65,7 +65,7 @@ func (m *mirror) withLackingRights(ctx context.Context, failure error) error {
 // checkHiddenGroups notes the rights without which Kafka may list only some groups, and not say so.
 func (m *mirror) checkHiddenGroups(ctx context.Context, s *survey, groups []group) {
 	var lacking []string
-	if allowed, err := m.source.allows(ctx, kadm.OpDescribe); err != nil { // Kafka before 2.8 cannot be asked.
+	if allowed, err := m.source.allowsDescribe(ctx); err != nil {
 		m.say.once("warning: the source does not tell whether it shows all groups to its user: %v", err)
 	} else if !allowed {
 		lacking = append(lacking, "the cluster")
@@ -133,6 +133,23 @@ func (c *cluster) allows(ctx context.Context, right kadm.ACLOperation) (bool, er
 		return false, errors.New("its answer leaves the rights out")
 	}
 	return slices.Contains(kadm.DecodeACLOperations(resp.ClusterAuthorizedOperations), right), nil
+}
+
+// allowsDescribe tells whether the user may describe the cluster. Kafka before 2.8 cannot be asked,
+// but it refuses to list ACLs without that right.
+func (c *cluster) allowsDescribe(ctx context.Context) (bool, error) {
+	if allowed, err := c.allows(ctx, kadm.OpDescribe); err == nil {
+		return allowed, nil
+	}
+
+	switch _, err := c.rules(ctx); {
+	case errors.Is(err, kerr.ClusterAuthorizationFailed):
+		return false, nil
+	case errors.Is(err, kerr.SecurityDisabled):
+		return true, nil
+	default:
+		return err == nil, err
+	}
 }
 
 // checkTopicRights notes the topics of the target on which the user lacks any of rightsToOpen.
