@@ -3,6 +3,7 @@ package mirror
 import (
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -98,6 +99,41 @@ func TestHiddenGroupsAreNoticedWithoutDescribeCluster(t *testing.T) {
 
 		if found := s.first(); !refusesWith(found, test.refused, "DESCRIBE on the cluster") || said.Len() > 0 {
 			t.Errorf("%s: expected a refusal: %t, and no warning, found %v and %q", name, test.refused, found, said.String())
+		}
+	}
+}
+
+func TestABrokerThatKnowsNoTopicsYetIsWaitedFor(t *testing.T) {
+	for name, test := range map[string]struct{ seenBefore, knowsBrokers, waits bool }{
+		"before the controller's first request": {false, false, true},
+		"before its second":                     {true, true, true},
+		"a user who is shown no topics":         {false, true, false},
+	} {
+		var starting atomic.Bool
+		var brokers []kmsg.MetadataResponseBroker
+		source := faked(t, "source", kmsg.DeleteACLs, nil, func(c *kfake.Cluster) {
+			c.ControlKey(kmsg.Metadata.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+				c.KeepControl()
+				resp := &kmsg.MetadataResponse{Version: req.GetVersion(), ClusterID: new("source"), ControllerID: -1}
+				if test.knowsBrokers {
+					resp.Brokers = brokers
+				}
+				return resp, nil, starting.Load()
+			})
+		})
+		known, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), source.raw)
+		must(t, err)
+		brokers = known.Brokers
+
+		m := &mirror{source: source, target: faked(t, "target", kmsg.DeleteACLs, nil)}
+		must(t, m.Topics.Set("t"))
+		if test.seenBefore {
+			must(t, m.look(t.Context(), &survey{}))
+		}
+
+		starting.Store(true)
+		if err := m.look(t.Context(), &survey{}); err == nil || lasts(err) == test.waits {
+			t.Errorf("%s: expected to wait: %t, found %v", name, test.waits, err)
 		}
 	}
 }

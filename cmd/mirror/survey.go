@@ -90,6 +90,12 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 		return stuck("source and target are the same cluster: name the target with --bootstrap-server")
 	}
 
+	// With ZooKeeper, a broker that starts serves clients before the controller has told it of any broker or topic.
+	if len(from.Topics) == 0 && (len(from.Brokers) == 0 || m.sawTopics) {
+		return errors.New("the source shows no topics, as when one of its brokers has just started")
+	}
+	m.sawTopics = len(from.Topics) > 0
+
 	if !m.acceptLoss {
 		s.checkCoordinators(from.Topics)
 	}
