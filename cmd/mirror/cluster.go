@@ -65,6 +65,7 @@ var (
 	errUnanswered = errors.New("the response leaves the partition out")
 	errTrimmed    = errors.New("has just left the log")
 	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election, or when its disks come from a backup: " + startAnew)
+	errOldFormat  = stuck("it has records in a format from before Kafka 0.11, which cannot be copied unchanged: delete those, or leave the topic out (--exclude)")
 )
 
 // fetch reads partitions of one leader, and waits only for records that are known to be
@@ -164,7 +165,7 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 		case errors.Is(err, batch.ErrTruncated):
 			return nil
 		case errors.Is(err, batch.ErrMagic):
-			return stuck("it has records in a format from before Kafka 0.11, which cannot be copied unchanged: delete those, or leave the topic out (--exclude)")
+			return errOldFormat
 		case err != nil:
 			return err
 		case b.LastOffset() >= r.offset:

@@ -23,6 +23,9 @@ func (l *lane) fetchWithoutEpoch(ctx context.Context, p *pair, r *read) {
 
 	again := read{log: r.log, offset: r.offset, lastEpoch: -1}
 	if l.source.fetch(ctx, &again); again.err != nil {
+		if errors.Is(again.err, errOldFormat) { // With that format Kafka forgets a log's epochs.
+			r.err = again.err
+		}
 		return
 	}
 

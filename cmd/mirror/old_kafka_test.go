@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"errors"
 	"io"
 	"strings"
 	"sync/atomic"
@@ -135,5 +136,23 @@ func TestABrokerThatKnowsNoTopicsYetIsWaitedFor(t *testing.T) {
 		if err := m.look(t.Context(), &survey{}); err == nil || lasts(err) == test.waits {
 			t.Errorf("%s: expected to wait: %t, found %v", name, test.waits, err)
 		}
+	}
+}
+
+func TestAnOldFormatBehindCopiedBatchesIsNamed(t *testing.T) {
+	source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+		const magicAt = 16
+		asked := req.(*kmsg.FetchRequest).Topics[0]
+		p := kmsg.NewFetchResponseTopicPartition()
+		p.RecordBatches = make([]byte, 64)
+		p.RecordBatches[magicAt] = 1
+		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Topic: asked.Topic, TopicID: asked.TopicID, Partitions: []kmsg.FetchResponseTopicPartition{p}}}}
+	})
+
+	p := &pair{from: onlyLog(t, source)}
+	refused := &read{log: &p.from, offset: 10, lastEpoch: 0, err: errTrimmed}
+	(&lane{mirror: &mirror{source: source}}).fetchWithoutEpoch(t.Context(), p, refused)
+	if !errors.Is(refused.err, errOldFormat) {
+		t.Errorf("expected the format to be named, found %v", refused.err)
 	}
 }
