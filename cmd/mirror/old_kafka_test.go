@@ -12,6 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"thermocline/metadata"
 )
 
 // The responses in these tests are those of Kafka 1.1.1, 2.3.1 and 2.8.2 with ZooKeeper.
@@ -154,5 +157,43 @@ func TestAnOldFormatBehindCopiedBatchesIsNamed(t *testing.T) {
 	(&lane{mirror: &mirror{source: source}}).fetchWithoutEpoch(t.Context(), p, refused)
 	if !errors.Is(refused.err, errOldFormat) {
 		t.Errorf("expected the format to be named, found %v", refused.err)
+	}
+}
+
+func TestPendingCommitsAreFoundInTheOffsetsTopic(t *testing.T) {
+	const partitions = 3
+	own := int32(kafkaPartitionOf("g", partitions))
+
+	for name, test := range map[string]struct {
+		kafka  *kversion.Versions
+		openIn int32
+		waits  bool
+	}{
+		"in the group's partition": {kversion.V2_4_0(), own, true},
+		"in another one":           {kversion.V2_4_0(), (own + 1) % partitions, false},
+		"in a Kafka that tells":    {kversion.V2_5_0(), own, false},
+	} {
+		fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.MaxVersions(test.kafka), kfake.SeedTopics(partitions, metadata.OffsetsTopic))
+		must(t, err)
+		t.Cleanup(fake.Close)
+
+		alsoAnswering(kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+			var ends []kmsg.ListOffsetsResponseTopicPartition
+			for n := range int32(partitions) {
+				ends = append(ends, kmsg.ListOffsetsResponseTopicPartition{Partition: n, Offset: 8})
+			}
+			if req.(*kmsg.ListOffsetsRequest).IsolationLevel == readCommitted {
+				ends[test.openIn].Offset = 7
+			}
+			return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: metadata.OffsetsTopic, Partitions: ends}}}
+		})(fake)
+
+		r := &round{survey: survey{fromCoordinators: partitions}, groups: []group{{name: "g"}}}
+		connect(t, fake.ListenAddrs()[0]).checkPendingCommits(t.Context(), r)
+		if test.waits {
+			expectTrouble(t, &r.survey, `may change those of group "g"`)
+		} else if found := r.first(); len(found) > 0 {
+			t.Errorf("%s: expected no wait, found %v", name, found)
+		}
 	}
 }

@@ -6,8 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata"
+	"thermocline/wal/sleep"
 )
 
 // The source may have records and commits that a round does not find, although it is whole.
@@ -76,6 +81,10 @@ func (s *survey) checkLogEnd(p *pair, end int64, err error) {
 
 // checkPendingCommits notes offsets that a transaction has yet to commit. Its records may have been copied already.
 func (c *cluster) checkPendingCommits(ctx context.Context, r *round) {
+	if len(r.groups) > 0 && r.fromCoordinators > 0 {
+		r.add(c.awaitUnseenCommits(ctx, r), "the groups' offsets in the source")
+	}
+
 	for some := range slices.Chunk(r.groups, namesAtOnce) {
 		var names []string
 		for _, g := range some {
@@ -92,6 +101,45 @@ func (c *cluster) checkPendingCommits(ctx context.Context, r *round) {
 				}
 				r.add(err, "the offset of group %q in %v in the source", g.name, p.pair)
 			}
+		}
+	}
+}
+
+// stableOffsetsVersion is the first version of OffsetFetch that tells of pending commits: that of Kafka 2.5.
+const stableOffsetsVersion = 7
+
+// awaitUnseenCommits is for a Kafka that cannot tell of pending commits. It gives the transactions that are open now in
+// the groups' partitions of __consumer_offsets a moment to end. Later ones are of other groups: these have stopped.
+func (c *cluster) awaitUnseenCommits(ctx context.Context, r *round) error {
+	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c.raw)
+	tells := func(k kmsg.ApiVersionsResponseApiKey) bool {
+		return k.ApiKey == kmsg.OffsetFetch.Int16() && k.MaxVersion >= stableOffsetsVersion
+	}
+	if err != nil || slices.ContainsFunc(versions.ApiKeys, tells) {
+		return err
+	}
+
+	ends, err := c.ListEndOffsets(ctx, metadata.OffsetsTopic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return err
+	}
+
+	for began := time.Now(); ; {
+		stable, err := c.ListCommittedOffsets(ctx, metadata.OffsetsTopic)
+		if err = cmp.Or(err, stable.Error()); err != nil {
+			return err
+		}
+
+		first := slices.IndexFunc(r.groups, func(g group) bool {
+			n := int32(kafkaPartitionOf(g.name, r.fromCoordinators))
+			return stable[metadata.OffsetsTopic][n].Offset < ends[metadata.OffsetsTopic][n].Offset
+		})
+		if first < 0 {
+			return nil
+		}
+		if name := r.groups[first].name; time.Since(began) > shortestRound || !sleep.For(ctx, idle) {
+			return fmt.Errorf("a transaction is open in %s/%d, and may change those of group %q",
+				metadata.OffsetsTopic, kafkaPartitionOf(name, r.fromCoordinators), name)
 		}
 	}
 }
