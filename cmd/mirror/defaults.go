@@ -80,8 +80,29 @@ func (t *topic) isUncertain(name string) bool {
 	return slices.Contains(t.disputed, name) || shortens && slices.ContainsFunc(t.from.Partitions.Sorted(), leaderless)
 }
 
-// checkDefaults notes the settings for which a mirror's value depends on the broker that is asked. No flag leaves it out.
+// keepingSettings decide which of a topic's records are kept.
+var keepingSettings = []string{"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms"}
+
+// checkKeepingSettings notes those whose value in the source is invalid here. A default would take its place, and may keep less.
+func (s *survey) checkKeepingSettings() {
+	for _, t := range s.mirrors {
+		for _, name := range keepingSettings {
+			value := t.fromConfig[name].Value
+			if value == nil {
+				continue
+			}
+
+			if err := settings.CheckTopic(map[string]string{name: *value}, settings.Limits{}); err != nil {
+				s.add(stuck(fmt.Sprintf("%v. Set that in the source, since a default may keep fewer records here", err)), "settings of %s", t.name)
+			}
+		}
+	}
+}
+
+// checkDefaults notes the settings for which a mirror's value depends on the broker that is asked, or
+// cannot be the source's. No flag leaves it out.
 func (m *mirror) checkDefaults(ctx context.Context, s *survey) {
+	s.checkKeepingSettings()
 	s.addAll(s.disputes...)
 
 	picked := inheritors(s.mirrors, func(t *topic) config { return t.toConfig })

@@ -197,3 +197,28 @@ func TestPendingCommitsAreFoundInTheOffsetsTopic(t *testing.T) {
 		}
 	}
 }
+
+func TestAnInvalidValueThatDecidesWhatIsKeptIsRefused(t *testing.T) {
+	for _, test := range []struct {
+		name, value string
+		refused     bool
+	}{
+		{"cleanup.policy", "Compact", true},
+		{"delete.retention.ms", "-1", true},
+		{"cleanup.policy", "compact", false},
+		{"retention.ms", "-2", false},
+		{"segment.bytes", "0", false},
+	} {
+		from := config{test.name: {Value: &test.value, Source: kmsg.ConfigSourceStaticBrokerConfig}}
+		from.translate()
+
+		s := &survey{mirrors: []*topic{{name: "t", fromConfig: from}}}
+		m := &mirror{target: &cluster{}}
+		m.checkDefaults(t.Context(), s)
+
+		found := s.first()
+		if refused := len(found) == 1 && lasts(found[0]); refused != test.refused {
+			t.Errorf("%+v: found %v", test, found)
+		}
+	}
+}
