@@ -64,7 +64,8 @@ type Lost struct {
 	// From is the first offset and To the one after the last.
 	From, To int64
 	// SinceUnixMilli is the timestamp of the first batch, which its producer chose, and
-	// WrittenUnixMilli when the shard's leader took it.
+	// WrittenUnixMilli when the shard's leader took it. Both are the latter for a batch
+	// without a timestamp, such as a transaction's marker.
 	SinceUnixMilli, WrittenUnixMilli int64
 }
 
@@ -309,7 +310,11 @@ func (a *applied) cut() (lost []Lost) {
 		if i := st.tail.findOffset(st.tieredEnd); i < st.tail.rows {
 			first := st.tail.at(i)
 			written := a.tails.marks.at(a.tails.find(first.Index)).time
-			lost = append(lost, Lost{st.key, p.topic.cur.name, st.tieredEnd, st.logEnd, first.MaxTimestamp, written})
+			since := first.MaxTimestamp
+			if since < 0 {
+				since = written
+			}
+			lost = append(lost, Lost{st.key, p.topic.cur.name, st.tieredEnd, st.logEnd, since, written})
 			a.forgetFrom(p, st.tieredEnd)
 		}
 		st.tail, st.maxTime, st.epochs, st.logEnd = tail{}, -1, nil, st.tieredEnd

@@ -185,3 +185,21 @@ func TestRemovalsOfEachIncarnationDiffer(t *testing.T) {
 	want(t, "different digests, with 0", len(digests), 4)
 	want(t, "after an election", revived(1_000_006), revived(1_000_005))
 }
+
+// A marker has no timestamp, so a loss that begins with one is dated by the leader's clock.
+func TestReviveWithoutTheLastMarker(t *testing.T) {
+	d := newDriver(t, Options{})
+	a := key(1, 0)
+	d.create(a)
+	d.must(begin(a, 9, 0, 1))
+	d.must(&Produce{Key: a, Batch: within(9, 0, 0, 2)})
+	seal(d)
+	d.must(end(a, 9, 0, 1, true))
+
+	s := restored(t, Options{Shard: 7}, imageOf(t, d.s))
+	lost, err := s.Revive(nil, Beginning{Index: 1 << 32, Term: 1_000_005})
+	wantErr(t, err, nil)
+
+	want(t, "lost", len(lost), 1)
+	want(t, "lost marker", lost[0], Lost{Key: a, Topic: "topic-1", From: 2, To: 3, SinceUnixMilli: d.time, WrittenUnixMilli: d.time})
+}
