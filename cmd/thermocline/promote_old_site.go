@@ -169,7 +169,8 @@ func (l leftBehind) printUndone(out io.Writer) {
 		_, _ = fmt.Fprintf(out, "COMPACTION at the old site, beyond the copy: %s\n", compaction)
 	}
 	if len(l.Compactions) > 0 {
-		_, _ = fmt.Fprintln(out, "Tombstones among these offsets may have expired, so no export has them, and the keys that they erased live on here. Repeat the deletions since the copy.")
+		_, _ = fmt.Fprintln(out, "Tombstones among these offsets may have expired, so no export has them, and the keys that they erased live on here.")
+		_, _ = fmt.Fprintln(out, "Repeat the deletions since the copy before you publish an export. Leave out keys that were written here since the promotion, or they lose that value.")
 	}
 
 	for _, name := range l.Groups {

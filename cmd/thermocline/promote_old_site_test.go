@@ -1,0 +1,20 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"thermocline/ingest/restore"
+)
+
+// A deletion that is repeated also takes a value that its key has got since.
+func TestTheAdviceForExpiredTombstonesSparesNewerValues(t *testing.T) {
+	var out strings.Builder
+	leftBehind{Remainder: restore.Remainder{Compactions: []string{"topic t, partition 0, offsets 4 to 20"}}}.printUndone(&out)
+
+	for _, want := range []string{"before you publish an export", "Leave out keys that were written here since the promotion"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("expected %q in\n%s", want, out.String())
+		}
+	}
+}
