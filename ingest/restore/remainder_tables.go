@@ -41,11 +41,16 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTabl
 		shards[metadata.ShardID(s.ID)] = s
 	}
 
+	cluster, err := metadata.CutCluster(cutRows(plan.Cut))
+	if err != nil {
+		return nil, err
+	}
+
 	topics := outlivingTopics(plan)
 	list := make([]keptTable, len(topics))
 
-	err := eachTopic(ctx, topics, func(ctx context.Context, i int, topic *metadata.Topic) error {
-		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), trimmed: tables.Trimmed(topic), compacted: hasCompactedRows(plan, topic)}
+	err = eachTopic(ctx, topics, func(ctx context.Context, i int, topic *metadata.Topic) error {
+		t := keptTable{topic: topic, logStarts: make([]int64, len(topic.Shards)), compacted: hasCompactedRows(plan, topic)}
 		t.unended = map[int][]format.AbortedTransaction{}
 
 		for n, id := range topic.Shards {
@@ -67,10 +72,36 @@ func keptTables(ctx context.Context, store object.Store, plan *Plan) ([]keptTabl
 			return fmt.Errorf("%s: %w", store, err)
 		}
 
+		t.trimmed = t.trimsThatHold(cluster.Restored.Cut)
 		list[i] = t
 		return nil
 	})
 	return list, err
+}
+
+// trimsThatHold returns the offsets below which a table loses its rows, in a cluster that was restored from a checkpoint or 0.
+//
+// A checkpoint can have a trim to offset 50 in the topic's config, and a snapshot whose partition still begins at 0.
+// The records are back then, and the table keeps their rows, also once retention has taken the records.
+func (t keptTable) trimsThatHold(restoredFrom uint64) map[int32]int64 {
+	trims := tables.Trimmed(t.topic)
+	madeAfter := settings.DeletionsOf(t.topic.Config).Restore
+	if madeAfter == restoredFrom || t.version == nil {
+		return trims
+	}
+
+	for n, before := range trims {
+		if n < 0 || int(n) >= len(t.logStarts) {
+			continue
+		}
+
+		limit := t.version.StartOffset(n)
+		if t.version.Restore == madeAfter { // The table has yet to follow the restore.
+			limit = t.logStarts[n]
+		}
+		trims[n] = min(before, limit)
+	}
+	return trims
 }
 
 // keptTablesWithRows is keptTables, and also finds where the rows begin that the tables' own retention has left.

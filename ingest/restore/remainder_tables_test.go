@@ -7,6 +7,7 @@ import (
 
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 )
 
@@ -102,5 +103,45 @@ func TestATrimOfTheOldTableIsNamedUntilItIsRepeated(t *testing.T) {
 	}
 	if got := undoneTableTrims(ends, trimmed(900), trimmed(500)); got != nil {
 		t.Errorf("expected nothing, found %q", got)
+	}
+}
+
+// The copy's checkpoint had the trim in the topic's config, but perhaps not in its shard's snapshot.
+func TestATrimThatThePromotionHasUndoneIsNamedAfterRetention(t *testing.T) {
+	const promotedFrom = 7
+
+	// The trim was made, and the table last committed, in the clusters that were restored from those checkpoints.
+	table := func(trimmedIn, committedIn uint64, start, logStart int64) keptTable {
+		config := map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"}
+		config = settings.Deletions{Restore: trimmedIn, Before: map[int32]int64{0: 50}}.AddTo(config)
+
+		v := &tables.Version{}
+		v.Restore, v.Start, v.Next = committedIn, []int64{start}, []int64{100}
+		return keptTable{topic: &metadata.Topic{Name: "t", Config: config}, version: v, logStarts: []int64{logStart}}
+	}
+
+	old := table(0, 0, 50, 50)
+	old.trimmed = old.trimsThatHold(0)
+	ends := &Ends{Topics: map[string][]End{old.topic.ID.String(): {{Offset: 100}}}}
+
+	for name, c := range map[string]struct {
+		promoted keptTable
+		named    bool
+	}{
+		"the records are back":         {table(0, 0, 0, 0), true},
+		"retention has taken them":     {table(0, promotedFrom, 0, 100), true},
+		"the table has yet to follow":  {table(0, 0, 0, 50), false},
+		"the table has followed":       {table(0, promotedFrom, 50, 100), false},
+		"the trim was repeated lately": {table(promotedFrom, promotedFrom, 0, 100), false},
+	} {
+		var want []string
+		if c.named {
+			want = []string{"topic t, partition 0, before offset 50, with --with-table"}
+		}
+
+		c.promoted.trimmed = c.promoted.trimsThatHold(promotedFrom)
+		if got := undoneTableTrims(ends, []keptTable{old}, []keptTable{c.promoted}); !slices.Equal(got, want) {
+			t.Errorf("%s: expected %q, found %q", name, want, got)
+		}
 	}
 }
