@@ -132,6 +132,12 @@ func slotTold(records iter.Seq2[string, []byte]) *slotTells {
 // has tells whether a group in the slot has heard of a transaction's offsets.
 func (s *slotTells) has(n name) bool { return s.pending[n] || s.ended[n.producer].Number >= n.number }
 
+// hasAll tells whether those are its last offsets. Until it has ended in the slot, it may have committed more.
+// They must do if some of its markers are not seen, since it could then be aborted only in part.
+func (s *slotTells) hasAll(n name, f *fate) bool {
+	return s.ended[n.producer].Number >= n.number || s.pending[n] && f.stored < f.partitions
+}
+
 // ahead tells whether the slot has offsets of a transaction that does not return.
 func (s *slotTells) ahead(h *halves) bool {
 	for producer, m := range s.ended {
@@ -222,9 +228,9 @@ func (w *rewinding) compare(ctx context.Context, base *baseline) error {
 	for n, f := range w.h.fates {
 		heard, behind := uint32(0), false
 		for _, s := range w.slots {
-			if s.has(n) {
+			if s.hasAll(n, f) {
 				heard++
-			} else if _, ok := s.ended[n.producer]; ok {
+			} else if _, ok := s.ended[n.producer]; ok || s.pending[n] {
 				behind = true
 			}
 		}
@@ -360,7 +366,7 @@ func (w *rewinding) back(at slotAt, then *partition.Set) {
 	w.slots[at] = told
 	w.p.rewoundTo = append(w.p.rewoundTo, partition.StoredOf(then).LastEntryUnixMilli())
 	for n, f := range w.h.fates {
-		if !f.aborted && f.groups > 0 && before.has(n) && !told.has(n) {
+		if !f.aborted && f.groups > 0 && before.has(n) && !told.hasAll(n, f) {
 			w.h.giveUp(n)
 		}
 	}

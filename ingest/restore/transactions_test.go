@@ -374,3 +374,51 @@ func TestAMarkerInTwoSegmentsCountsOnce(t *testing.T) {
 		t.Errorf("half a transaction returns: %v", seen)
 	}
 }
+
+// A transaction may commit offsets several times. A snapshot between two of them has offsets that fit only a part of its records.
+func TestOffsetsOfAnUnendedTransactionMayNotBeItsLast(t *testing.T) {
+	for name, rewound := range map[string]bool{"in the newest snapshot": false, "in the snapshot that a slot goes back to": true} {
+		t.Run(name, func(t *testing.T) {
+			j := newJobs(t, 0)
+			j.cut()
+			job, key := j.all[1], partition.Key{Topic: j.topic.ID, Partition: 1}
+
+			begin := func() {
+				job.number++
+				j.do(2, &partition.BeginTransaction{Key: key, ProducerID: 1, Number: job.number})
+			}
+			process := func() {
+				b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: job.sequences[1]}})
+				j.do(2, &partition.Produce{Key: key, Batch: b.Add(j.now, nil, fmt.Appendf(nil, "1/%d", job.input)).Build()})
+
+				req := kmsg.NewPtrTxnOffsetCommitRequest()
+				req.Group, req.ProducerID, req.Generation, req.Version = "g1", 1, -1, 3
+				req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: inputs, Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: job.input, LeaderEpoch: -1}}}}
+				j.ask(req, job.number)
+
+				job.wrote[job.input] = []int32{1}
+				job.sequences[1]++
+				job.input++
+			}
+			commit := func() {
+				j.do(2, &partition.EndTransaction{Key: key, ProducerID: 1, Number: job.number, Commit: true, Partitions: 1, Groups: 1})
+				j.ask(&group.EndTransaction{EndTxnRequest: kmsg.EndTxnRequest{ProducerID: 1, Commit: true}, Group: "g1", Number: job.number}, 0)
+			}
+
+			begin()
+			process()
+			j.cut()
+			process()
+			commit()
+			j.seal(2)
+
+			if rewound { // The group has heard of the next transaction, whose records are not uploaded.
+				begin()
+				process()
+				commit()
+				j.cut()
+			}
+			j.check(t, time.Time{})
+		})
+	}
+}
