@@ -85,6 +85,11 @@ A deleted topic can return as long as restore.window.ms says.`,
 			if err := r.output.Check(); err != nil {
 				return err
 			}
+
+			// A script's empty variable must not turn this into a restore of the whole cluster.
+			if cmd.Flags().Changed("topic") && len(r.topics) == 0 {
+				return errors.New("--topic is empty: name a topic, or leave the flag out to restore the whole cluster")
+			}
 			return r.run(cmd)
 		},
 	}

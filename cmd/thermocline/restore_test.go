@@ -120,3 +120,10 @@ func TestTheBatchesOfAReturningTopicOnlyGrow(t *testing.T) {
 		}
 	}
 }
+
+func TestAnEmptyTopicFlagDoesNotRestoreTheWholeCluster(t *testing.T) {
+	_, err := execute(t, "", "restore", "--store", "file://"+t.TempDir(), "--topic", "")
+	if err == nil || !strings.Contains(err.Error(), "--topic is empty") {
+		t.Errorf("expected a refusal of the empty --topic, found %v", err)
+	}
+}
