@@ -2,9 +2,11 @@ package mirror
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -75,6 +77,7 @@ func (m *mirror) rules(ctx context.Context, s *survey) (from, to map[rule]bool, 
 		err = m.withhold(ctx, s, from, to)
 	}
 	if err == nil {
+		s.disputeSpellings(from)
 		err = m.source.disputeRanges(ctx, s, from)
 	}
 	return from, to, err
@@ -103,13 +106,53 @@ func (c *cluster) disputeRanges(ctx context.Context, s *survey, rules map[rule]b
 	}
 
 	for _, r := range ranges {
-		var dispute error = stuck(fmt.Sprintf("the ACL %v has no effect here, where a host is one address: "+
-			"replace it in the source with ACLs for single addresses or users, or set the ACLs here yourself and give --acls=false", r))
-		if !slices.Contains(s.disputes, dispute) { // A survey's ACLs may be listed twice.
-			s.disputes = append(s.disputes, dispute)
-		}
+		s.disputeRule(stuck(fmt.Sprintf("the ACL %v has no effect here, where a host is one address: "+
+			"replace it in the source with ACLs for single addresses or users, or set the ACLs here yourself and give --acls=false", r)))
 	}
 	return nil
+}
+
+// disputeSpellings notes the rules that match an address here, and nobody in Kafka, which compares hosts as texts.
+func (s *survey) disputeSpellings(rules map[rule]bool) {
+	if slices.ContainsFunc(slices.Concat(s.mirrors, s.moved), func(t *topic) bool { return t.fromConfig.isThermoclines() }) {
+		return
+	}
+
+	for _, r := range without(rules, nil) {
+		applied := r
+		if applied.host = javaSpelling(r.host); !rules[applied] {
+			s.disputeRule(stuck(fmt.Sprintf("the ACL %v takes effect here, and has none in Kafka, which writes that address as %s: "+
+				"delete it in both clusters, add it with that spelling in the source, or set the ACLs here yourself and give --acls=false", r, applied.host)))
+		}
+	}
+}
+
+// javaSpelling writes an address as Kafka writes that of a client. Any other host stays as it is.
+func javaSpelling(host string) string {
+	address, err := netip.ParseAddr(host)
+	if err != nil {
+		return host
+	}
+	if address = address.Unmap(); address.Is4() {
+		return address.String()
+	}
+
+	var groups []string
+	for pair := range slices.Chunk(address.AsSlice(), 2) {
+		groups = append(groups, fmt.Sprintf("%x", binary.BigEndian.Uint16(pair)))
+	}
+
+	text := strings.Join(groups, ":")
+	if zone := address.Zone(); zone != "" {
+		text += "%" + zone
+	}
+	return text
+}
+
+func (s *survey) disputeRule(dispute error) {
+	if !slices.Contains(s.disputes, dispute) { // A survey's ACLs may be listed twice.
+		s.disputes = append(s.disputes, dispute)
+	}
 }
 
 // withhold takes out of from what the target lacks for topics that have been cut over, since it may have been revoked there.

@@ -221,3 +221,53 @@ func TestAnACLForARangeOfAddressesHoldsUpTheCutOver(t *testing.T) {
 		}
 	}
 }
+
+// withACLsFrom returns a Kafka whose topic t has the same ACL for each of the hosts.
+func withACLsFrom(t *testing.T, hosts ...string) *cluster {
+	return faked(t, "source", kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response {
+		on := kmsg.DescribeACLsResponseResource{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "t", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral}
+		for _, host := range hosts {
+			on.ACLs = append(on.ACLs, kmsg.DescribeACLsResponseResourceACL{
+				Principal: "User:app", Host: host, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow,
+			})
+		}
+		return &kmsg.DescribeACLsResponse{Resources: []kmsg.DescribeACLsResponseResource{on}}
+	})
+}
+
+func TestAnACLThatMatchesNobodyInKafkaHoldsUpTheCutOver(t *testing.T) {
+	t.Parallel()
+	target := startBroker(t)
+
+	// The spellings are those of Java's InetAddress.getHostAddress.
+	for hosts, spelling := range map[string]string{
+		"::1":                            "0:0:0:0:0:0:0:1",
+		"2001:DB8:0:0:0:0:0:00a":         "2001:db8:0:0:0:0:0:a",
+		"::ffff:10.0.0.1":                "10.0.0.1",
+		"fe80::1%1":                      "fe80:0:0:0:0:0:0:1%1",
+		"::1 0:0:0:0:0:0:0:1":            "",
+		"* 10.0.0.1 localhost 010.0.0.1": "",
+	} {
+		m, s := newTestMirror(t, withACLsFrom(t, strings.Fields(hosts)...), target, "t", ""), &survey{}
+		m.ACLs = true
+		must(t, m.followACLs(t.Context(), s))
+
+		m.checkDefaults(t.Context(), s)
+		found := s.first()
+		if refused := spelling != ""; (len(found) > 0) != refused || refused && !strings.Contains(fmt.Sprint(found), "that address as "+spelling+":") {
+			t.Errorf("%s: expected a refusal only for another spelling (%q), found %v", hosts, spelling, found)
+		}
+	}
+}
+
+func TestAnotherThermoclineMaySpellAHostInAnyWay(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+
+	_, err := s.source.CreateACLs(s.ctx, kadm.NewACLs().Topics(s.first).ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:app").AllowHosts("::1").Operations(kadm.OpRead))
+	must(t, err)
+
+	m := s.mirror(s.first)
+	m.ACLs = true
+	must(t, cuttingOver{m}.cutOver(s.ctx, 0, nil))
+}

@@ -45,6 +45,12 @@ func (c config) own(name string) bool { return c[name].Source == kmsg.ConfigSour
 
 func (c config) compacts() bool { return strings.Contains(c.value("cleanup.policy"), "compact") }
 
+// isThermoclines tells that a Thermocline has described the topic.
+func (c config) isThermoclines() bool {
+	_, known := c[settings.MirrorOf]
+	return known
+}
+
 // lastCopiedEpoch is the highest leader epoch that a batch from the source can have.
 func (c config) lastCopiedEpoch() int32 {
 	return metadata.FirstEpochBase(map[string]string{settings.EpochBase: c.value(settings.EpochBase)}) - 1
@@ -70,7 +76,7 @@ func (c config) translate() {
 	// Before Kafka 3.6, one setting limits timestamps in both directions. Until 4.0 it still holds for a direction
 	// that has no limit of its own. A Thermocline only stores it.
 	both, isOld := c[oldTimestampLimit]
-	if _, isThermocline := c[settings.MirrorOf]; isThermocline || !isOld {
+	if c.isThermoclines() || !isOld {
 		return
 	}
 
