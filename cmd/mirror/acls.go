@@ -289,8 +289,20 @@ func (m *mirror) followACLs(ctx context.Context, s *survey) error {
 			return err
 		}
 		for i, r := range resp.Results[:min(len(some), len(resp.Results))] {
-			s.add(refusedWith(r.ErrorCode, r.ErrorMessage), "creating the ACL %v", some[i])
+			s.aclRefused = s.add(refusedWith(r.ErrorCode, r.ErrorMessage), "creating the ACL %v", some[i]) || s.aclRefused
 		}
 	}
 	return nil
+}
+
+// holdEmptyCopies takes them out of a round that has failed to copy the ACLs. Without those, anybody might read
+// their records here. The other copies go on, since their ACLs came before their first record.
+func (m *mirror) holdEmptyCopies(s *survey) {
+	s.pairs = slices.DeleteFunc(s.pairs, func(p *pair) bool {
+		held := p.to.end == 0 && p.lag() > 0
+		if held {
+			m.say.once("partitions that are still empty here get no records until the ACLs have been copied (--acls=false leaves them out)")
+		}
+		return held
+	})
 }

@@ -271,3 +271,34 @@ func TestAnotherThermoclineMaySpellAHostInAnyWay(t *testing.T) {
 	m.ACLs = true
 	must(t, cuttingOver{m}.cutOver(s.ctx, 0, nil))
 }
+
+func TestNoCopyBeginsWithoutItsACLs(t *testing.T) {
+	for name, c := range map[string]struct{ superUsers, host string }{
+		"the target allows everything": {"", "*"},
+		"the target refuses an ACL":    {"User:ANONYMOUS", strings.Repeat("long", 2000)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source, target := withACLsFrom(t, c.host), startBrokerWith(t, map[string]string{"super.users": c.superUsers})
+			write := func(topic string) { must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr()) }
+
+			_, err := source.CreateTopic(t.Context(), 1, 1, nil, "begun")
+			must(t, err)
+			write("begun")
+
+			m := newTestMirror(t, source, target, "t|begun", "")
+			must(t, m.catchUp(t.Context()))
+
+			write("begun")
+			write("t")
+			m.ACLs = true
+			r := m.round(t.Context(), false)
+
+			ends, err := target.ListEndOffsets(t.Context(), "begun", "t")
+			must(t, err)
+			if begun, held := ends["begun"][0].Offset, ends["t"][0].Offset; r.whole || begun != 2 || held != 0 {
+				t.Errorf("expected a failure, 2 records in the copy that had begun, and none in the other. Found %.300v, %d and %d", r.first(), begun, held)
+			}
+		})
+	}
+}

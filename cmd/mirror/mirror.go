@@ -105,7 +105,9 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		return r
 	}
 	if len(s.mirrors) > 0 { // before the records that they guard
-		s.add(m.followACLs(ctx, s), "ACLs")
+		if s.add(m.followACLs(ctx, s), "ACLs") || s.aclRefused {
+			m.holdEmptyCopies(s)
+		}
 		s.add(m.followQuotas(ctx, false), "quotas")
 	}
 	if m.schemas != nil && len(s.mirrors)+len(s.missing) > 0 { // after the survey: its records need no later schema

@@ -35,6 +35,8 @@ type survey struct {
 	toStopped []int32
 	// disputes name the settings on which the source's brokers disagree. They hold up a cut-over, and not the copying.
 	disputes []error
+	// aclRefused tells that the target has failed to create one of the source's ACLs.
+	aclRefused bool
 }
 
 // topic is a topic of the source, and what the target has of it.
