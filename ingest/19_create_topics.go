@@ -155,6 +155,7 @@ func (s *topicHandler) newTopic(r *wire.Request, t *kmsg.CreateTopicsRequestTopi
 	}
 
 	settings.Normalize(nt.Config)
+	delete(nt.Config, settings.MirrorEnded) // Only a cut-over sets it.
 	if err := cmp.Or(settings.CheckTopic(nt.Config, s.configLimits()), admitTable(r, t.Topic, nil, nt.Config, nil)); err != nil {
 		return nt, err
 	}

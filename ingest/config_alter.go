@@ -101,6 +101,7 @@ func (s *configHandler) alterResource(ctx context.Context, r *wire.Request, a *a
 		next, err := t.altered(from, res.Configs)
 		if err == nil && isTopic {
 			err = cmp.Or(keepState(now, next, res.Configs), admitTable(r, res.ResourceName, now, next, res.Configs), s.checkTableRemoval(ctx, res.ResourceName, now, next))
+			noteCutOver(now, next, time.Now())
 			removal = s.settings().TableRemoval(now, next)
 		}
 		return next, err

@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -30,7 +32,7 @@ func isState(name string) bool {
 func (d *configDescriber) shownConfig(config map[string]string, only []string) map[string]string {
 	shown := maps.Clone(config)
 	maps.DeleteFunc(shown, func(name, _ string) bool {
-		return isState(name) && !slices.Contains(only, name) && (!d.own || name == settings.Roll)
+		return isState(name) && !slices.Contains(only, name) && (!d.own || name == settings.Roll || name == settings.MirrorEnded)
 	})
 	return shown
 }
@@ -58,6 +60,14 @@ func keepState(now, next map[string]string, ops []alterOp) error {
 		}
 	}
 	return nil
+}
+
+// noteCutOver dates the request that ends a mirror. No other request changes that time.
+func noteCutOver(now, next map[string]string, at time.Time) {
+	keepValue(now, next, settings.MirrorEnded)
+	if now[settings.MirrorOf] != "" && next[settings.MirrorOf] == "" {
+		next[settings.MirrorEnded] = strconv.FormatInt(at.UnixMilli(), 10)
+	}
 }
 
 // deletes tells whether a request deletes a config by name.

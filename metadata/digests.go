@@ -22,6 +22,7 @@ func CutDigests(rows []Row) (map[string]uint32, error) {
 		config := maps.Clone(t.Config)
 		delete(config, settings.TableDeleted) // The brokers write it, and differently at each site.
 		delete(config, settings.TableOwner)
+		delete(config, settings.MirrorEnded)
 		delete(config, settings.Roll) // It is a request, and no setting.
 
 		if !ReservedTopic(t.Name) {

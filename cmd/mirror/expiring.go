@@ -39,15 +39,6 @@ func (c config) limit(name string) int64 {
 	return n
 }
 
-// aheadMillis returns message.timestamp.after.max.ms as retention applies it here, which is a day at most.
-func (c config) aheadMillis() int64 {
-	day := (24 * time.Hour).Milliseconds()
-	if n, err := strconv.ParseInt(c.value("message.timestamp.after.max.ms"), 10, 64); err == nil {
-		return min(n, day)
-	}
-	return day
-}
-
 // checkRetention notes the groups that have yet to read records which go right after the cut-over.
 func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) {
 	readers := map[*pair]map[string]int64{}
@@ -74,14 +65,6 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 		})
 	}
 	_ = checks.Wait() // The survey has their errors.
-
-	// Nothing tells when a batch was copied. A refusal would hold for every such topic while its clients run.
-	for _, p := range s.pairs {
-		if p.undatedBacklog {
-			m.say.once("warning: a group has yet to read records of %s whose timestamps are missing or far ahead. Those that were copied more than retention.ms ago "+
-				"can be deleted right after the cut-over: if the mirror began that long ago, let the groups catch up, or raise retention.ms in the source", p.from.topic)
-		}
-	}
 }
 
 const unreadRemedies = "let it catch up, raise %s in the source, delete a group that nobody uses, or add --accept-loss"
@@ -239,10 +222,6 @@ func (p *pair) findExpired(ctx context.Context, unread cursor, undatedToo func()
 		}
 		if p.stopsRetention(b.MaxTimestamp()) {
 			return nil, b.BaseOffset(), nil
-		}
-
-		if at := b.MaxTimestamp(); at < 0 || at > time.Now().UnixMilli()+p.aheadMillis {
-			p.undatedBacklog = true
 		}
 
 		var allGo bool

@@ -56,10 +56,6 @@ type pair struct {
 	compacted bool
 	// retentionBytes and retentionMillis are what limits it after the cut-over, or noLimit.
 	retentionBytes, retentionMillis int64
-	// aheadMillis is how far a timestamp may be ahead of the clock, and still count for retention.ms here.
-	aheadMillis int64
-	// undatedBacklog: a group has yet to read a batch that ages from when it was copied, and nothing shields that.
-	undatedBacklog bool
 	// tombstoneMillis is for how long the source keeps a tombstone, at least.
 	tombstoneMillis int64
 	// lastCopiedEpoch is the highest leader epoch that the copy takes.
@@ -204,7 +200,6 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
 			p.retentionBytes = t.fromConfig.limit("retention.bytes")
 			p.retentionMillis = t.fromConfig.limit("retention.ms")
-			p.aheadMillis = t.fromConfig.aheadMillis()
 			p.tombstoneMillis = t.fromConfig.tombstoneMillis()
 			p.lastCopiedEpoch = t.toConfig.lastCopiedEpoch()
 

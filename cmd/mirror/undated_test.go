@@ -51,38 +51,3 @@ func TestAYoungRecordThatMayBeCompactedDoesNotVouchForOneWithoutATimestamp(t *te
 		}
 	}
 }
-
-// Such a batch ages from when it was copied, and that may have been longer ago than retention.ms.
-func TestABacklogThatAgesFromItsCopyingGetsAWarning(t *testing.T) {
-	t.Parallel()
-	source, target := startBroker(t), startBroker(t)
-	young, undated := time.Now(), time.UnixMilli(-1)
-
-	// The group has read the first record.
-	for topic, c := range map[string]struct {
-		times []time.Time
-		warns bool
-	}{
-		"undated":      {[]time.Time{undated, undated}, true},
-		"far-ahead":    {[]time.Time{undated, young.Add(48 * time.Hour)}, true},
-		"just-ahead":   {[]time.Time{undated, young.Add(2 * time.Hour)}, false},
-		"behind-young": {[]time.Time{young, undated}, false},
-		"all-read":     {[]time.Time{undated}, false},
-	} {
-		created, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"message.timestamp.after.max.ms": new("999999999999")}, topic)
-		must(t, err)
-		for _, at := range c.times {
-			must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Timestamp: at}).FirstErr())
-		}
-		must(t, source.CommitAllOffsets(t.Context(), topic, kadm.Offsets{topic: {0: {Topic: topic, TopicID: created.ID, At: 1, LeaderEpoch: -1}}}))
-
-		var out strings.Builder
-		m := newTestMirror(t, source, target, topic, topic)
-		m.say.out = &out
-		must(t, cuttingOver{m}.checkFirst(t.Context()))
-
-		if strings.Contains(out.String(), "has yet to read records of "+topic) != c.warns {
-			t.Errorf("%s: expected a warning: %v, found:\n%s", topic, c.warns, &out)
-		}
-	}
-}

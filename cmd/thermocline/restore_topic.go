@@ -131,6 +131,7 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 	}
 	delete(configs, settings.MirrorOf)   // its records come from a producer now
 	delete(configs, settings.TableOwner) // brokers of 0.3.0 refuse the name
+	delete(configs, settings.MirrorEnded)
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
 	would, err := adm.ValidateCreateTopics(ctx, partitions, -1, configs, t.Name)
 	if err != nil {

@@ -19,6 +19,9 @@ type Limits struct {
 	Age, Bytes int64
 	// Ahead is message.timestamp.after.max.ms; -1: no limit.
 	Ahead int64
+	// MirrorEnded is when the topic was cut over, in Unix milliseconds, or 0. A batch without a usable timestamp
+	// ages from its upload, but not from before this: its source may have kept it, and a group may have yet to read it.
+	MirrorEnded int64
 }
 
 // none: nothing is ever deleted by age or size.

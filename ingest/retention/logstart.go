@@ -172,6 +172,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 			l.lost = true
 			return 0, false, nil
 		}
+		rest = max(rest, l.limits.MirrorEnded)
 		if x.MaxTimestamp < 0 { // so are all of its batches
 			l.due = l.end(rest)
 			return x.FirstOffset, !l.tooOld(rest), nil

@@ -61,7 +61,9 @@ func TestLogsBeginWhereTheyShould(t *testing.T) {
 			case 0, 1, 2:
 				w.seal()
 			case 3:
-				w.limits[k.Topic] = randomLimits(w.rng)
+				limits := randomLimits(w.rng)
+				limits.MirrorEnded = w.rng.Int64N(2) * w.unix()
+				w.limits[k.Topic] = limits
 			case 4:
 				w.must(&partition.DeleteRecords{Key: k, Offset: -1 + w.rng.Int64N(2)*(w.logEnd(k)/2+1)})
 			case 5, 6, 7, 8:

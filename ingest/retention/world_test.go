@@ -320,5 +320,5 @@ func (w *world) age(all []written, b *written, l Limits) int64 {
 	if says(newest) {
 		return newest
 	}
-	return b.stored
+	return max(b.stored, l.MirrorEnded)
 }

@@ -36,7 +36,7 @@ func (u *Upkeep) Limits(id metadata.TopicID) (retention.Limits, bool) { return u
 // not known.
 func (u *Upkeep) keeps(id metadata.TopicID) (retention.Limits, bool) {
 	t, known := u.topic(id)
-	return retention.Limits{Age: t.RetentionMs, Bytes: t.RetentionBytes, Ahead: t.TimestampAfterMax}, known && t.Deletes
+	return retention.Limits{Age: t.RetentionMs, Bytes: t.RetentionBytes, Ahead: t.TimestampAfterMax, MirrorEnded: t.MirrorEndedMs}, known && t.Deletes
 }
 
 // keepsUnlessClosed is for the first seconds of a term. After those, a replaced site's shards refuse retention themselves.

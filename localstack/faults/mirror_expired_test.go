@@ -1,6 +1,8 @@
 package faults_test
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -8,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/localstack/faults"
 )
 
 func TestAnExpiredRecordIsSafeOnlyBehindOneThatStays(t *testing.T) {
@@ -58,4 +62,49 @@ func TestAnExpiredRecordIsSafeOnlyBehindOneThatStays(t *testing.T) {
 			t.Errorf("%s: expected %q, found %v: %s", c.topic, expected, err, out)
 		}
 	}
+}
+
+// Such records age from their upload, which is long ago if the mirror has run for long.
+func TestCopiesWithoutAUsableTimestampAgeFromTheCutOver(t *testing.T) {
+	t.Parallel()
+	const retention = 10 * time.Second
+	limit, undated := fmt.Sprint(retention.Milliseconds()), time.UnixMilli(-1)
+
+	m := smallMigration(t, map[string]string{"log.retention.check.interval.ms": "200"})
+	for topic, at := range map[string]time.Time{"undated": undated, "ahead": time.Now().Add(1000 * time.Hour)} {
+		m.create(topic, 1, "retention.ms="+limit, "message.timestamp.after.max.ms=9223372036854775807")
+		must(t, m.client(m.from).ProduceSync(m.ctx, &kgo.Record{Topic: topic, Timestamp: at}).FirstErr())
+	}
+	m.mustMirror("--once")
+
+	// A later record in a topic of the target's own tells when the copies are old enough.
+	_, err := m.target.CreateTopic(m.ctx, 1, -1, map[string]*string{"retention.ms": &limit}, "own")
+	must(t, err)
+	must(t, m.client(m.to).ProduceSync(m.ctx, &kgo.Record{Topic: "own", Timestamp: undated}).FirstErr())
+	for _, topic := range []string{"undated", "ahead", "own"} {
+		m.set(m.target, topic, "thermocline.roll", "1")
+	}
+
+	awaitExpiry := func(topics ...string) {
+		must(t, faults.Until(m.ctx, "a record has expired", func() error {
+			starts, err := m.target.ListStartOffsets(m.ctx, topics...)
+			for _, topic := range topics {
+				if starts[topic][0].Offset == 1 {
+					return nil
+				}
+			}
+			return cmp.Or(err, errors.New("all are still there"))
+		}))
+	}
+	awaitExpiry("own")
+
+	began := time.Now()
+	m.mustMirror("--cut-over", "--quiet-for=0")
+
+	awaitExpiry("undated", "ahead")
+	if age := time.Since(began); age < retention {
+		t.Errorf("expected the copies to stay for %v after the cut-over, found one gone after %v", retention, age)
+	}
+	awaitExpiry("undated")
+	awaitExpiry("ahead")
 }

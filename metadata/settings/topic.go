@@ -33,6 +33,8 @@ type Topic struct {
 	// RetentionMs is the age, RetentionBytes the size of a partition from which
 	// its oldest records go; -1: never.
 	RetentionMs, RetentionBytes int64
+	// MirrorEndedMs is when the topic was cut over, or 0.
+	MirrorEndedMs int64
 	// Compacted: of the records of a key only the newest is kept in the end.
 	Compacted bool
 	// HasTable tells that thermocline.table is not off.
@@ -75,6 +77,7 @@ func (v *Values) Topic(config map[string]string) Topic {
 		Deletes:            slices.Contains(policy, "delete"),
 		RetentionMs:        c.whole("retention.ms"),
 		RetentionBytes:     c.whole("retention.bytes"),
+		MirrorEndedMs:      c.whole(MirrorEnded),
 		Compacted:          slices.Contains(policy, "compact"),
 		HasTable:           !strings.EqualFold(c.text("thermocline.table"), "off"),
 		MinCompactionLagMs: c.whole("min.compaction.lag.ms"),

@@ -24,6 +24,8 @@ const (
 	ackFrom  = "thermocline.ack.from"
 	// EpochBase is where a topic's own leader epochs begin.
 	EpochBase = "thermocline.epoch.base"
+	// MirrorEnded is when a topic was cut over, in Unix milliseconds.
+	MirrorEnded = "thermocline.mirror.ended"
 )
 
 // Roll is the topic config whose change has the topic sealed and uploaded at once.
@@ -76,6 +78,7 @@ var OfTopics = atRunTime(
 	text(ackFrom, "disk", "memory: acks=all is acknowledged once all of three in-sync replicas hold a record, before they have synced it. It is lost if two brokers crash within the time of a sync. Transactions wait for the disk. Specific to Thermocline.").oneOf("disk", "memory").foreign(),
 	integer(EpochBase, "0", 0, "Leader epochs below this are those of the cluster that the topic was mirrored from. It is given when the topic is made, and stays. Specific to Thermocline.").upTo(1<<30).state(),
 	text(MirrorOf, "", "The topic of another cluster that thermocline mirror copies into this one. Until it is deleted, which is the cut-over, producers are refused, and retention and compaction rest. Specific to Thermocline.").state(),
+	long(MirrorEnded, "0", 0, "When the topic was cut over, in Unix milliseconds. Copied records without a usable timestamp age from then. The brokers set it. Specific to Thermocline.").state(),
 	long(ReplayMaxDrift, "-1", -1, "How far a partition that is read from the object store may be ahead of the slowest one in the same fetch, by the timestamps of their records. Only topics with this setting count. -1: any distance. Not one of Kafka's.").upTo(100*366*86_400_000).foreign(),
 	long(Roll, "0", 0, "A change of this number makes the brokers seal, upload and trim the topic at once (thermocline topic roll). Specific to Thermocline.").state(),
 	text("thermocline.table", "off", "Keeps a copy of the topic as an Iceberg table in the bucket. bytes: values stay as they are; text: they are strings; schema: they are decoded into columns by the schema registry. off removes the table. Not one of Kafka's.").oneOf("off", "bytes", "text", "schema").foreign(),
