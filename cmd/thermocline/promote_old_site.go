@@ -165,6 +165,13 @@ func (l leftBehind) printUndone(out io.Writer) {
 		_, _ = fmt.Fprintln(out, "These records are back. Unless it was retention, delete them again with: thermocline topic trim TOPIC --partition P --before offset:N")
 	}
 
+	for _, rows := range l.RowsBack {
+		_, _ = fmt.Fprintf(out, "BACK here, and gone at the old site: %s\n", rows)
+	}
+	if len(l.RowsBack) > 0 {
+		_, _ = fmt.Fprintln(out, "If somebody removed these rows on purpose, do that again here. A table's retention, its start and switching it off all remove rows.")
+	}
+
 	for _, compaction := range l.Compactions {
 		_, _ = fmt.Fprintf(out, "COMPACTION at the old site, beyond the copy: %s\n", compaction)
 	}

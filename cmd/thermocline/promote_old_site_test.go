@@ -18,3 +18,16 @@ func TestTheAdviceForExpiredTombstonesSparesNewerValues(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatAFailoverHasBroughtBackIsPrinted(t *testing.T) {
+	for want, remainder := range map[string]restore.Remainder{
+		"BACK here, and gone at the old site: table t": {RowsBack: []string{"table t"}},
+	} {
+		var out strings.Builder
+		leftBehind{Remainder: remainder}.printUndone(&out)
+
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("expected %q in\n%s", want, out.String())
+		}
+	}
+}

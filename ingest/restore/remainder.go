@@ -34,13 +34,15 @@ type Remainder struct {
 	Groups []string `json:"groups,omitempty"`
 	// Compactions describe the offsets beyond the copy among which the replaced site may have removed tombstones.
 	Compactions []string `json:"compactions,omitempty"`
+	// RowsBack describe the rows that the replaced site's tables have given up without a trim, and the promoted site's have.
+	RowsBack []string `json:"rows_back,omitempty"`
 
 	// schemas is Ends.Schemas, and owner its soleOwner.
 	schemas uint64
 	owner   string
 }
 
-// Empty tells that there is nothing of the kind, but for Trims, Groups and Compactions.
+// Empty tells that there is nothing of the kind, but for what the failover has only undone, such as Trims.
 func (r *Remainder) Empty() bool {
 	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Changes) == 0
 }
@@ -109,6 +111,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
 	r.Trims = slices.Concat(undoneTrims(ends, old, plan), undoneTableTrims(ends, oldTables, promotedTables))
+	r.RowsBack = rowsThatAreBack(ends, oldTables, promotedTables)
 	r.Groups = groupsOnlyIn(old, plan)
 	r.Compactions = compactionsBeyond(ends, old, plan)
 	return r, nil

@@ -48,6 +48,29 @@ func undoneTableTrims(ends *Ends, old, promoted []keptTable) (trims []string) {
 	return trims
 }
 
+// rowsThatAreBack describes the promoted site's rows that lie before the first one of the replaced site's table.
+// It leaves out those of undoneTableTrims.
+//
+// Say that somebody has emptied the old table by switching it off and on, or by lowering its retention for a minute.
+// Both sites then have the same settings, and only the rows tell of it.
+func rowsThatAreBack(ends *Ends, old, promoted []keptTable) (rows []string) {
+	present := tablesByTopic(promoted)
+
+	for _, t := range old {
+		if t.damage != nil {
+			continue
+		}
+
+		now := present[t.topic.ID]
+		for n := range int32(len(t.logStarts)) {
+			from := max(t.trimmed[n], now.trimmed[n])
+			to := min(t.firstRow(n), ends.of(partition.Key{Topic: t.topic.ID, Partition: n}).Offset)
+			rows = append(rows, now.rowsWithin(int(n), from, to)...)
+		}
+	}
+	return rows
+}
+
 // compactionsBeyond describes the stretches of compacted partitions that the promoted site lacks, and that the replaced one
 // no longer has whole. A tombstone may have been among them, whose key then lives on.
 func compactionsBeyond(ends *Ends, old, promoted *Plan) (stretches []string) {

@@ -138,6 +138,19 @@ func (t keptTable) first(n int) int64 {
 	return min(t.version.StartOffset(int32(n)), t.logStarts[n])
 }
 
+// firstRow is the offset below which the table has no row of a partition, and will get none.
+func (t keptTable) firstRow(n int32) int64 {
+	if t.version == nil {
+		return t.logStarts[n]
+	}
+
+	first, hasRows := t.firstRows[n]
+	if t.firstRows != nil && !hasRows {
+		first = t.version.NextOffset(n)
+	}
+	return max(first, t.version.StartOffset(n))
+}
+
 // inTopicFrom is the offset from which the topic has the record of each row.
 func (t keptTable) inTopicFrom(n int) int64 {
 	if t.compacted {

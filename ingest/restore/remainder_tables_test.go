@@ -145,3 +145,49 @@ func TestATrimThatThePromotionHasUndoneIsNamedAfterRetention(t *testing.T) {
 		}
 	}
 }
+
+// The old site's settings can be as they were, after a lower retention or `off` has removed the rows.
+func TestRowsThatTheOldTableHasGivenUpAreNamed(t *testing.T) {
+	topic := &metadata.Topic{Name: "t"}
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500}}}}
+
+	table := func(start int64, firstRows map[int32]int64) keptTable {
+		v := &tables.Version{}
+		v.Start, v.Next = []int64{start}, []int64{900}
+		return keptTable{topic: topic, version: v, logStarts: []int64{400}, firstRows: firstRows}
+	}
+	from := func(offset int64) keptTable { return table(0, map[int32]int64{0: offset}) }
+	trimmed := func(t keptTable, before int64) keptTable {
+		t.trimmed = map[int32]int64{0: before}
+		return t
+	}
+	unwritten := keptTable{topic: topic, logStarts: []int64{400}}
+	damaged := keptTable{topic: topic, logStarts: []int64{400}, damage: errors.New("it is torn")}
+
+	for name, c := range map[string]struct {
+		old, promoted keptTable
+		want          string
+	}{
+		"nothing":                   {from(0), from(0), ""},
+		"some rows have expired":    {from(100), from(0), "0 to 99"},
+		"all rows have expired":     {table(0, map[int32]int64{}), from(0), "0 to 499"},
+		"at both sites":             {from(100), from(100), ""},
+		"off and on":                {table(400, map[int32]int64{0: 400}), from(0), "0 to 399"},
+		"off and on, as upserts":    {table(400, nil), table(0, nil), "0 to 399"},
+		"on, and not yet written":   {unwritten, from(0), "0 to 399"},
+		"a trim has its own line":   {trimmed(from(100), 100), from(0), ""},
+		"a trim explains a part":    {trimmed(from(100), 50), from(0), "50 to 99"},
+		"they were trimmed here":    {from(100), trimmed(from(0), 100), ""},
+		"the old table is damaged":  {damaged, from(0), ""},
+		"the table is missing here": {from(100), unwritten, ""},
+	} {
+		var want []string
+		if c.want != "" {
+			want = []string{"table t, partition 0, offsets " + c.want}
+		}
+
+		if got := rowsThatAreBack(ends, []keptTable{c.old}, []keptTable{c.promoted}); !slices.Equal(got, want) {
+			t.Errorf("%s: expected %q, found %q", name, want, got)
+		}
+	}
+}
