@@ -180,6 +180,13 @@ func (l leftBehind) printUndone(out io.Writer) {
 		_, _ = fmt.Fprintln(out, "Repeat the deletions since the copy before you publish an export. Leave out keys that were written here since the promotion, or they lose that value.")
 	}
 
+	for _, stretch := range l.Uncompacted {
+		_, _ = fmt.Fprintf(out, "UNCOMPACTED here, and compacted at the old site: %s\n", stretch)
+	}
+	if len(l.Uncompacted) > 0 {
+		_, _ = fmt.Fprintln(out, "Values that tombstones among these offsets had erased are back until compaction runs here. To hasten that, lower the topic's max.compaction.lag.ms.")
+	}
+
 	for _, name := range l.Groups {
 		_, _ = fmt.Fprintf(out, "GROUP with offsets only at the old site: %q\n", name)
 	}

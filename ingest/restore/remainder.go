@@ -34,6 +34,8 @@ type Remainder struct {
 	Groups []string `json:"groups,omitempty"`
 	// Compactions describe the offsets beyond the copy among which the replaced site may have removed tombstones.
 	Compactions []string `json:"compactions,omitempty"`
+	// Uncompacted describe the offsets that both sites have, and only the replaced one has compacted.
+	Uncompacted []string `json:"uncompacted,omitempty"`
 	// RowsBack describe the rows that the replaced site's tables have given up without a trim, and the promoted site's have.
 	RowsBack []string `json:"rows_back,omitempty"`
 
@@ -114,6 +116,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	r.RowsBack = rowsThatAreBack(ends, oldTables, promotedTables)
 	r.Groups = groupsOnlyIn(old, plan)
 	r.Compactions = compactionsBeyond(ends, old, plan)
+	r.Uncompacted = undoneCompactions(ends, old, plan)
 	return r, nil
 }
 

@@ -96,6 +96,30 @@ func compactionsBeyond(ends *Ends, old, promoted *Plan) (stretches []string) {
 	return stretches
 }
 
+// undoneCompactions describes the stretches that the replaced site has compacted, and the promoted one has yet to.
+//
+// Say that somebody lowers max.compaction.lag.ms, sees a tombstone erase its key, and puts the setting back. The promoted
+// site can then have the tombstone, the erased value, and no reason to compact for a week.
+func undoneCompactions(ends *Ends, old, promoted *Plan) (stretches []string) {
+	present := maps.Collect(servedPartitions(promoted))
+
+	for key, was := range servedPartitions(old) {
+		now, exists := present[key]
+		if !exists || metadata.ReservedTopic(now.Topic) {
+			continue
+		}
+
+		// CleanedTo can be 1 before any round, and one record replaces nothing.
+		from := max(now.CleanedTo, now.LogStart)
+		if to := min(was.CleanedTo, ends.of(key).Offset); to > max(from, 1) {
+			stretches = append(stretches, fmt.Sprintf("topic %s, partition %d, offsets %d to %d", now.Topic, key.Partition, from, to-1))
+		}
+	}
+
+	slices.Sort(stretches)
+	return stretches
+}
+
 func servedPartitions(p *Plan) iter.Seq2[partition.Key, partition.View] {
 	return func(yield func(partition.Key, partition.View) bool) {
 		for _, s := range p.Shards {

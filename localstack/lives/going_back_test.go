@@ -227,6 +227,43 @@ func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
 	}
 }
 
+// The copy has the tombstones, and also the values that they have erased at the old site.
+func TestCompactionThatAFailoverHasUndoneIsNamed(t *testing.T) {
+	for _, copied := range []bool{false, true} {
+		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.createWith("keys", topicConfigs[2])
+				p := s.history.topics[len(s.history.topics)-1].partitions[0]
+				for range 10 {
+					s.write(p, nil)
+				}
+				s.writable(p.key()).upload()
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+				s.must(s.round(restore.CopyOptions{}))
+
+				s.writable(p.key()).compact()
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+				s.stop()
+
+				expected := []string{fmt.Sprintf("topic keys, partition 0, offsets 0 to %d", p.end-1)}
+				if copied {
+					s.must(s.round(restore.CopyOptions{}))
+					expected = nil
+				}
+
+				s.promote(s.to)
+				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+				s.must(err)
+				if !slices.Equal(remainder.Uncompacted, expected) || !remainder.Empty() {
+					s.failf("expected only %q, found %+v", expected, remainder)
+				}
+			})
+		})
+	}
+}
+
 func TestTheLastSchemaThatACopyHasLostKeepsItsNumber(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.useRegistry(true)
