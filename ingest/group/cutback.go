@@ -182,3 +182,12 @@ func DismissConsumers(records iter.Seq2[string, []byte]) []Record {
 	}
 	return out
 }
+
+// NameIn returns the group that a record of a coordinator slot belongs to, or "".
+func NameIn(key string) string {
+	k, _ := parseKey(key) // One that cannot be read has no name.
+	return k.group
+}
+
+// EmptyShareGroup returns the record of a share group without members.
+func EmptyShareGroup(name string) Record { return newGroupOf(shareKind).groupRecord(name) }

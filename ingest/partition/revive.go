@@ -440,6 +440,13 @@ type Stored struct{ a *applied }
 // StoredOf returns it.
 func StoredOf(s *Set) Stored { return Stored{&s.applied} }
 
+// AddToSlot writes records into a coordinator slot, which may have had none so far.
+func (s Stored) AddToSlot(slot uint32, records []CoordinatorRecord) error {
+	l := &s.a.slots
+	_, err := l.write(&CoordinatorWrite{Slot: slot, After: l.byNumber[slot].number, Records: records})
+	return err
+}
+
 // Held is a partition as one shard holds it, in whatever phase of a move.
 type Held struct {
 	Key              Key

@@ -204,6 +204,7 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 		if err := p.endTransactions(ctx, &o); err != nil {
 			return nil, err
 		}
+		completeShareGroups(p, &o)
 	}
 
 	if err := p.keepReplaced(ctx, &o); err != nil {

@@ -28,6 +28,9 @@ func TestARestoreWarnsOfWhatKafkaStreamsCannotNotice(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.createWith("app-repartition", map[string]string{"retention.ms": "-1"})
 		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+
+		// This creates the share group whose offsets commitOffset writes.
+		s.askCoordinator(0, group.Call{Request: &kmsg.AlterShareGroupOffsetsRequest{GroupID: workers}})
 		for range 20 { // Each picks some partitions.
 			s.commitOffset()
 		}
