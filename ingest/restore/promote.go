@@ -102,6 +102,9 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 			return p.done, err
 		}
 	}
+	if errors.Is(err, object.ErrNotFound) && newest == nil {
+		return false, fmt.Errorf("%s has no checkpoint: %w. If `thermocline store copy` has begun to fill it, let that end, or run it again", p.Copy, ErrNoCopy)
+	}
 	if errors.Is(err, object.ErrNotFound) {
 		return false, fmt.Errorf("%s belongs to cluster %s, and `thermocline store copy` has not written it: %w. "+
 			"To bring a cluster back from its own bucket, use `thermocline restore`", p.Copy, p.cluster, ErrNoCopy)

@@ -465,3 +465,23 @@ func TestACopyCatchesUpWithMoreThanItReadsBetweenTwoCheckpoints(t *testing.T) {
 		})
 	}
 }
+
+// noSegments is a source whose segments cannot be read.
+type noSegments struct{ object.Store }
+
+func (n noSegments) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	if strings.HasPrefix(key, format.Prefix(clusterID, format.KindSegment)) {
+		return 0, object.ErrUnavailable
+	}
+	return n.Store.GetRange(ctx, key, offset, p)
+}
+
+// A first round can take days, and writes the copy's state only at its end. No restore helps until then.
+func TestADrillOfAFirstRoundSaysToLetItEnd(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.expect(s.round(restore.CopyOptions{From: noSegments{s.bucket.Store}}), object.ErrUnavailable, "")
+
+		_, err := (&restore.Promotion{Copy: s.to.Store}).Open(s.ctx)
+		s.expect(err, restore.ErrNoCopy, "let that end")
+	})
+}
