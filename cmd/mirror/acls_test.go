@@ -273,13 +273,14 @@ func TestAnotherThermoclineMaySpellAHostInAnyWay(t *testing.T) {
 }
 
 func TestNoCopyBeginsWithoutItsACLs(t *testing.T) {
-	for name, c := range map[string]struct{ superUsers, host string }{
+	for name, c := range map[string]struct{ superUsers, hosts string }{
 		"the target allows everything": {"", "*"},
 		"the target refuses an ACL":    {"User:ANONYMOUS", strings.Repeat("long", 2000)},
+		"it takes the ACL after that":  {"User:ANONYMOUS", strings.Repeat("long", 2000) + " short"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			source, target := withACLsFrom(t, c.host), startBrokerWith(t, map[string]string{"super.users": c.superUsers})
+			source, target := withACLsFrom(t, strings.Fields(c.hosts)...), startBrokerWith(t, map[string]string{"super.users": c.superUsers})
 			write := func(topic string) { must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: topic}).FirstErr()) }
 
 			_, err := source.CreateTopic(t.Context(), 1, 1, nil, "begun")

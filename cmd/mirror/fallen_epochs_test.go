@@ -106,3 +106,26 @@ func TestAnOffsetLosesItsEpochIfOnlyTheTargetWouldReportATruncation(t *testing.T
 		}
 	}
 }
+
+func TestNoEpochHasFallenBeforeALogsFirstBatch(t *testing.T) {
+	m := &mirror{source: withBatches(t, "source", batchAt(0, 2, "a")), target: withBatches(t, "target", batchAt(0, 4, "a"))}
+
+	if err := m.compare(t.Context(), pairOf(t, m, 1, 1)); !lasts(err) {
+		t.Errorf("expected the logs to differ, found %v", err)
+	}
+}
+
+// The source has lost the copy's last batch, and ends before it.
+func TestARefusalForAnEpochStandsIfTheSourceLacksTheLastBatch(t *testing.T) {
+	m := &mirror{
+		source: withBatches(t, "source", batchAt(0, 2, "a")),
+		target: withBatches(t, "target", batchAt(0, 2, "a"), batchAt(1, 4, "b")),
+	}
+	p := pairOf(t, m, 1, 2)
+
+	refused := &read{log: &p.from, offset: 2, lastEpoch: 4, err: errDiverged}
+	(&lane{mirror: m}).fetchWithoutEpoch(t.Context(), p, refused)
+	if !errors.Is(refused.err, errDiverged) {
+		t.Errorf("expected the refusal to stand, found %v", refused.err)
+	}
+}

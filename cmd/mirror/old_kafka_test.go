@@ -222,3 +222,34 @@ func TestAnInvalidValueThatDecidesWhatIsKeptIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// unlisting is a Kafka 2.4 whose only partition has just got a new leader, which tells its last stable offset but not its end.
+func unlisting(t *testing.T, topic string) *cluster {
+	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.MaxVersions(kversion.V2_4_0()), kfake.SeedTopics(1, topic))
+	must(t, err)
+	t.Cleanup(fake.Close)
+
+	alsoAnswering(kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+		end := kmsg.ListOffsetsResponseTopicPartition{Offset: 7}
+		if req.(*kmsg.ListOffsetsRequest).IsolationLevel != readCommitted {
+			end.Offset, end.ErrorCode = -1, kerr.OffsetNotAvailable.Code
+		}
+		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{end}}}}
+	})(fake)
+	return connect(t, fake.ListenAddrs()[0])
+}
+
+func TestALogEndThatIsNotListedYetIsWaitedFor(t *testing.T) {
+	s := &survey{pairs: []*pair{{from: log{topic: "t", end: 5}, to: log{topic: "t", end: 5}}}}
+
+	cuttingOver{&mirror{source: unlisting(t, "t"), say: silent()}}.checkListedLogEnds(t.Context(), s, s.pairs)
+	expectTrouble(t, s, "OFFSET_NOT_AVAILABLE")
+}
+
+func TestAnOffsetsTopicWhoseEndIsNotListedMayHavePendingCommits(t *testing.T) {
+	r := &round{survey: survey{fromCoordinators: 1}, groups: []group{{name: "g"}}}
+
+	if err := unlisting(t, metadata.OffsetsTopic).awaitUnseenCommits(t.Context(), r); !errors.Is(err, kerr.OffsetNotAvailable) {
+		t.Errorf("expected the failure of the listing, found %v", err)
+	}
+}

@@ -337,3 +337,13 @@ func TestTheAdviceForADeletedVersionThatIsReferredToWorks(t *testing.T) {
 	m.expect(m.start(true), "")
 	m.target.expect("GET /schemas/ids/2", "inner")
 }
+
+func TestAVersionInUseIsNotLeftOutIfItsReferenceIsGone(t *testing.T) {
+	m := newMigration(t, map[string]string{
+		"/subjects/used/versions/1": `{"id":1,"schema":"\"int\"","references":[{"name":"r","subject":"gone","version":1}]}`,
+	})
+	m.source.expect("POST /subjects/used/versions "+intSchema, "")
+
+	m.expect(m.start(false), "version 1 of subject used")
+	m.expect(m.start(true), "version 1 of subject used")
+}

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/insync"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
 )
@@ -99,4 +100,30 @@ func TestARestoreThatUsesUpTheLeaderEpochsIsRefused(t *testing.T) {
 			f.must(err)
 		})
 	}
+}
+
+// A shard that was rebuilt lately is in a term that only the record of its in-sync set has.
+func TestLeaderEpochsBeginAboveThoseOfAMoveToARebuiltShard(t *testing.T) {
+	f := newFormer(t)
+	topic := f.topic("flights", 1)
+	f.cut()
+
+	ledger := insync.Ledger{Store: f.store, Cluster: cluster, Shard: 2}
+	f.must(ledger.Write(t.Context(), insync.Record{Name: insync.Name{Term: raisedTerm, Number: 1}, Members: []metadata.ReplicaID{1}}))
+
+	expectEpochAbove(t, looked(t, f.store, time.Time{}), topic, partition.EpochMargin+raisedTerm)
+}
+
+func TestLeaderEpochsBeginAboveTheTermsAfterTheChosenTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		topic := f.topic("flights", 1)
+		to := f.checkpoint()
+
+		f.shards[2].term = raisedTerm
+		f.write(topic, 0, 1)
+		f.checkpoint()
+
+		expectEpochAbove(t, looked(t, f.store, to), topic, partition.EpochMargin+raisedTerm)
+	})
 }

@@ -422,3 +422,49 @@ func TestOffsetsOfAnUnendedTransactionMayNotBeItsLast(t *testing.T) {
 		})
 	}
 }
+
+// Without its offsets, a transaction that commits at the promoted site would have its inputs processed twice.
+func TestOnlyAPlannedPromotionKeepsTheOffsetsOfAnOpenTransaction(t *testing.T) {
+	const token = 7
+
+	j := newJobs(t, 0)
+	j.step(1)
+	for _, id := range []uint32{1, 2} {
+		j.seal(id)
+		j.do(id, &partition.Close{Token: token})
+	}
+	j.cut()
+
+	for planned, o := range map[bool]Options{true: {closedFor: token}, false: {unknownLives: livesSinceCopy}} {
+		o.Store, o.Say = j.store, t.Logf
+		p, err := Look(t.Context(), o)
+		j.must(err)
+
+		if kept := slotTold(p.Shards[0].State.Slot(j.slotNumber).All()).pending[name{1, 1}]; kept != planned {
+			t.Errorf("planned: %t, but the offsets are kept: %t", planned, kept)
+		}
+	}
+}
+
+// Each transaction has ended before the baseline, but not in the snapshot of its group's slot.
+func TestAnOldTransactionWithPendingOffsetsIsAbortedWholeOrNotAtAll(t *testing.T) {
+	n := name{producer: 1, number: 1}
+
+	for about, c := range map[string]struct {
+		fate    fate
+		returns bool
+	}{
+		"all its markers are seen":        {fate{partitions: 2, stored: 2, groups: 1}, false},
+		"slots may have forgotten it":     {fate{partitions: 2, stored: 2, groups: 1, old: true}, false},
+		"a marker lies before the search": {fate{partitions: 2, stored: 1, groups: 1}, true},
+	} {
+		w := &rewinding{
+			h:     &halves{fates: map[name]*fate{n: &c.fate}, safe: map[int64]uint64{n.producer: n.number}, from: map[int64]uint64{}},
+			slots: map[slotAt]*slotTells{{}: {pending: map[name]bool{n: true}}},
+		}
+
+		if err := w.compare(t.Context(), &baseline{}); err != nil || w.h.whole(n) != c.returns {
+			t.Errorf("%s: expected it to return: %t, found %t and the error %v", about, c.returns, w.h.whole(n), err)
+		}
+	}
+}
