@@ -106,6 +106,11 @@ func TestVerifyNamesTheSiteThatHasTheClusterAfterGoingBack(t *testing.T) {
 		_, _, err := restore.Rejoin(s.ctx, s.goingBack(), true)
 		s.must(err)
 		s.must(s.round(s.goingBack()))
+
+		// So far the source is only a copy.
+		_, err = s.copier(restore.CopyOptions{To: backup.Store}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "was replaced at")
+
 		_, _, _, err = s.open(s.bucket.Store, s.to.Store).AfterLoss(s.ctx)
 		s.must(err)
 

@@ -67,6 +67,15 @@ func (s scene) addRows(p *partitionLog) {
 
 // takeRows has the table take a partition's records, and deletes those.
 func (s scene) takeRows(p *partitionLog) {
+	s.fillTable(p)
+
+	_, at := s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: p.end})
+	p.add(&event{entry: at, kind: startEvent, offset: p.end})
+	s.checkpoint()
+}
+
+// fillTable has the table take a partition's records.
+func (s scene) fillTable(p *partitionLog) {
 	s.writable(p.key()).upload()
 
 	writer := tables.New(tables.Options{
@@ -77,10 +86,6 @@ func (s scene) takeRows(p *partitionLog) {
 	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
 	defer cancel()
 	runAlone(ctx, writer)
-
-	_, at := s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: p.end})
-	p.add(&event{entry: at, kind: startEvent, offset: p.end})
-	s.checkpoint()
 }
 
 // readTables reads all files of a plan's tables, as a drill does. It returns how far each one's first partition goes.
