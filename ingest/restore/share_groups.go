@@ -11,51 +11,56 @@ import (
 	"thermocline/metadata"
 )
 
-// completeShareGroups creates the share groups that have offsets in partitions, and no record at their coordinator.
-//
-// The two lie in different shards, whose snapshots are of different times. So a group that was deleted can return with
-// only its offsets. Nobody could see or delete those, and the next group of that name would skip what they call finished.
-// They are not dropped, since a group that was just created looks the same, and would then begin at the end.
+// completeShareGroups is CompleteShareGroups for a whole cluster.
 func completeShareGroups(p *Plan, o *Options) {
-	missing := shareGroupsWithoutRecord(p)
-	at := slices.IndexFunc(p.Topics, (*metadata.Topic).HasSlots)
-	if len(missing) == 0 || at < 0 {
-		return
-	}
-
 	states := map[metadata.ShardID]*partition.Set{}
 	for _, s := range p.Shards {
 		states[metadata.ShardID(s.ID)] = s.State
 	}
+	CompleteShareGroups(states, p.Topics, o.Say)
+}
 
-	places := p.Topics[at].Shards
+// CompleteShareGroups creates the share groups that have offsets in the topics, and no record at their coordinator.
+// It leaves out those whose coordinator is in none of the states. The states may not be in use.
+//
+// The two lie in different shards, whose states are of different times. So a group that was deleted can return with
+// only its offsets. Nobody could see or delete those, and the next group of that name would skip what they call finished.
+// They are not dropped, since a group that was just created looks the same, and would then begin at the end.
+func CompleteShareGroups(states map[metadata.ShardID]*partition.Set, topics []*metadata.Topic, say func(format string, args ...any)) {
+	missing := shareGroupsWithoutRecord(states, topics)
+	at := slices.IndexFunc(topics, (*metadata.Topic).HasSlots)
+	if len(missing) == 0 || at < 0 {
+		return
+	}
+
+	places := topics[at].Shards
 	for _, name := range missing {
 		slot := metadata.CoordinatorSlot(name, len(places))
 		state := states[places[slot]]
-		if state == nil {
+		if state == nil || state.Slot(slot).Gone {
 			continue
 		}
 
-		o.Say("WARNING: share group %q was created or deleted shortly before the loss, and returns with the offsets that some partitions have. "+
+		say("WARNING: share group %q was created or deleted shortly before the loss, and returns with the offsets that some partitions have. "+
 			"If it was deleted, delete it again", name)
 
 		record := partition.CoordinatorRecord(group.EmptyShareGroup(name))
 		if err := partition.StoredOf(state).AddToSlot(slot, []partition.CoordinatorRecord{record}); err != nil {
-			o.Say("WARNING: share group %q is not listed, and cannot be deleted, until a member has joined it: %v", name, err)
+			say("WARNING: share group %q is not listed, and cannot be deleted, until a member has joined it: %v", name, err)
 		}
 	}
 }
 
 // shareGroupsWithoutRecord returns sorted names.
-func shareGroupsWithoutRecord(p *Plan) []string {
+func shareGroupsWithoutRecord(states map[metadata.ShardID]*partition.Set, topics []*metadata.Topic) []string {
 	returns := map[metadata.TopicID]bool{}
-	for _, t := range p.Topics {
+	for _, t := range topics {
 		returns[t.ID] = true
 	}
 
 	names := map[string]bool{}
-	for _, s := range p.Shards {
-		for key, shares := range partition.SharesIn(s.State) {
+	for _, state := range states {
+		for key, shares := range partition.SharesIn(state) {
 			if !returns[key.Topic] {
 				continue
 			}
@@ -77,8 +82,8 @@ func shareGroupsWithoutRecord(p *Plan) []string {
 		}
 		return nil
 	}
-	for _, s := range p.Shards {
-		s.State.EachSlot(dropKnown)
+	for _, state := range states {
+		state.EachSlot(dropKnown)
 	}
 	return slices.Sorted(maps.Keys(names))
 }

@@ -44,6 +44,7 @@ func (p *Plan) Carry(ctx context.Context, acceptLoss bool) error {
 		p.endTransactions()
 		p.lowerOffsets()
 		p.dismissConsumers()
+		p.completeShareGroups()
 		p.warnOfOffsets(ctx)
 		if err := p.planGaps(); err != nil {
 			return err

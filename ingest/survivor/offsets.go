@@ -37,6 +37,22 @@ func (p *Plan) dismissConsumers() {
 	}
 }
 
+// completeShareGroups keeps the offsets of a deleted share group from returning unseen.
+func (p *Plan) completeShareGroups() {
+	states := map[metadata.ShardID]*partition.Set{}
+	for _, s := range p.Shards {
+		states[s.Row.ID] = s.State
+	}
+
+	topics := slices.Clone(p.o.View.Topics())
+	for _, t := range p.topics() { // The view may not show yet what mendMetadata has written.
+		if p.o.View.TopicByID(t.ID) == nil && p.o.Reformed && !p.deleted(t) {
+			topics = append(topics, t)
+		}
+	}
+	restore.CompleteShareGroups(states, topics, p.o.Say)
+}
+
 // warnOfOffsets names such groups in the shards that are not rebuilt here, by their newest snapshots.
 // Only those shards' leaders can change their offsets.
 func (p *Plan) warnOfOffsets(ctx context.Context) {
