@@ -41,6 +41,12 @@ func CompleteShareGroups(states map[metadata.ShardID]*partition.Set, topics []*m
 			continue
 		}
 
+		if hasGroup(state.Slot(slot), name) {
+			say("WARNING: some partitions return with the offsets of a share group %q, and a group of another type has that name. "+
+				"A later share group of that name goes on from them, unless you reset its offsets first", name)
+			continue
+		}
+
 		say("WARNING: share group %q was created or deleted shortly before the loss, and returns with the offsets that some partitions have. "+
 			"If it was deleted, delete it again", name)
 
@@ -49,6 +55,16 @@ func CompleteShareGroups(states map[metadata.ShardID]*partition.Set, topics []*m
 			say("WARNING: share group %q is not listed, and cannot be deleted, until a member has joined it: %v", name, err)
 		}
 	}
+}
+
+// hasGroup tells whether a group of any type has a name.
+func hasGroup(slot partition.SlotView, name string) bool {
+	for key := range slot.All() {
+		if group.NameIn(key) == name {
+			return true
+		}
+	}
+	return false
 }
 
 // shareGroupsWithoutRecord returns sorted names.
@@ -78,7 +94,9 @@ func shareGroupsWithoutRecord(states map[metadata.ShardID]*partition.Set, topics
 			return nil
 		}
 		for key := range records {
-			delete(names, group.NameIn(key))
+			if name := group.NameIn(key); names[name] && key == group.EmptyShareGroup(name).Key {
+				delete(names, name)
+			}
 		}
 		return nil
 	}

@@ -3,6 +3,7 @@ package restore
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,6 +50,37 @@ func TestAShareGroupThatReturnsInPartCanBeDeleted(t *testing.T) {
 		resp := m.call(&kmsg.DeleteShareGroupOffsetsRequest{GroupID: name}, 0).(*kmsg.DeleteShareGroupOffsetsResponse)
 		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 			t.Errorf("the coordinator has the group: %v; expected an empty share group, found %v", hasRecord, err)
+		}
+	}
+}
+
+// The share group was deleted, and a consumer group has taken its name. That one must stay as it is.
+func TestAShareGroupsOffsetsBehindAConsumerGroupAreNamed(t *testing.T) {
+	j := newJobs(t, 0)
+	j.must(metadata.EnsureOffsetsTopic(t.Context(), j.meta, []metadata.ShardID{1}, time.Now()))
+	j.slotNumber = 0
+
+	key := partition.Key{Topic: j.topic.ID, Partition: 1}
+	j.do(2, &partition.ShareWrite{Key: key, Op: partition.ResetShare, Share: partition.Share{Group: "workers"}})
+	j.ask(&kmsg.OffsetCommitRequest{Group: "workers", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{
+		{Topic: inputs, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}},
+	}}, 0)
+	j.cut()
+
+	var warned atomic.Bool
+	p, err := Look(t.Context(), Options{Store: j.store, Say: func(format string, args ...any) {
+		if strings.Contains(fmt.Sprintf(format, args...), `share group "workers", and a group of another type`) {
+			warned.Store(true)
+		}
+	}})
+	j.must(err)
+	if !warned.Load() {
+		t.Error("no warning names the offsets")
+	}
+
+	for key := range p.Shards[0].State.Slot(0).All() {
+		if key == group.EmptyShareGroup("workers").Key {
+			t.Error("the consumer group has got the record of a share group")
 		}
 	}
 }
