@@ -185,6 +185,7 @@ func (l leftBehind) printUndone(out io.Writer) {
 	}
 	if len(l.Uncompacted) > 0 {
 		_, _ = fmt.Fprintln(out, "Values that tombstones among these offsets had erased are back until compaction runs here. To hasten that, lower the topic's max.compaction.lag.ms.")
+		_, _ = fmt.Fprintln(out, "It runs only while the topic's cleanup.policy includes compact.")
 	}
 
 	for _, name := range l.Groups {

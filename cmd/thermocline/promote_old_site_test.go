@@ -23,6 +23,7 @@ func TestWhatAFailoverHasBroughtBackIsPrinted(t *testing.T) {
 	for want, remainder := range map[string]restore.Remainder{
 		"BACK here, and gone at the old site: table t":             {RowsBack: []string{"table t"}},
 		"UNCOMPACTED here, and compacted at the old site: topic t": {Uncompacted: []string{"topic t"}},
+		"cleanup.policy includes compact":                          {Uncompacted: []string{"topic t"}},
 	} {
 		var out strings.Builder
 		leftBehind{Remainder: remainder}.printUndone(&out)
