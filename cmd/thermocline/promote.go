@@ -62,7 +62,7 @@ with --old-store when that store is back. It then lists what only the old site h
 	flags.StringVar(&p.from, "store", "", "the copy instead, as store.url names it")
 	flags.StringVar(&p.oldStore, "old-store", "", "the first site's store.url; --planned needs it")
 	flags.BoolVar(&p.planned, "planned", false, "the first site runs: have it hand everything over")
-	flags.DurationVar(&p.timeout, "timeout", 2*time.Minute, "with --planned, how long the first site may take to upload everything")
+	flags.DurationVar(&p.timeout, "timeout", 2*time.Minute, "with --planned, how long the first site may refuse writes until the copy has everything")
 	flags.BoolVar(&p.cancel, "cancel", false, "give up a promotion that has not ended: the first site takes writes again")
 	flags.BoolVar(&p.force, "force", false, "promote after a loss although a broker of the first site responds, or another copy was promoted")
 	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")

@@ -31,7 +31,7 @@ const (
 var errTelling = errors.New("a transaction was being committed when the shards closed: run this again")
 
 // Planned has the old site refuse writes and upload all that it has, and promotes the copy once it has that
-// too. If the old site does not get so far within a time, it takes writes again.
+// too. If the two do not get so far within a time, the old site takes writes again.
 func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, []Returning, error) {
 	if err := p.checkPlanned(ctx); err != nil {
 		return nil, nil, err
@@ -81,6 +81,8 @@ func (p *Promotion) takeAll(ctx context.Context, h *storecopy.Handover, within t
 		return nil, err
 	}
 
+	deadline := time.Now().Add(within)
+
 	p.Say("the old site is asked to refuse writes, and to upload all that it has")
 	checkpoint, err := p.awaitClosed(ctx, h.Token, within)
 	if err != nil {
@@ -88,7 +90,18 @@ func (p *Promotion) takeAll(ctx context.Context, h *storecopy.Handover, within t
 	}
 
 	p.Say("the old site has uploaded everything: copying the rest")
-	return p.copyRest(ctx, h.Token, checkpoint)
+	if h.Final() { // An earlier run has decided, so giving up would not open the old site.
+		return p.copyRest(ctx, h.Token, checkpoint)
+	}
+
+	copying, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+
+	plan, err := p.copyRest(copying, h.Token, checkpoint)
+	if err != nil && copying.Err() != nil && ctx.Err() == nil {
+		return nil, fmt.Errorf("the rest was not copied and checked within %v: let the copier catch up, or raise --timeout", within)
+	}
+	return plan, err
 }
 
 func (p *Promotion) checkPlanned(ctx context.Context) error {
