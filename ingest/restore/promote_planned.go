@@ -217,6 +217,7 @@ func checkNoOtherPromotion(ctx context.Context, p *Promotion, newest *format.Cut
 
 // repairCopy brings back what the copy has lost, since the last rounds trust what earlier ones have copied.
 func repairCopy(ctx context.Context, p *Promotion) error {
+	p.Say("checking the copy's recent checkpoints, while the old site still takes writes")
 	plan, err := Look(ctx, Options{Store: p.Copy})
 	switch {
 	case err == nil:
