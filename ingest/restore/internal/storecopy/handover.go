@@ -113,6 +113,13 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 		if since, err := there.HeldSince(ctx, store, cluster, owner); err == nil {
 			merged.Since = since
 		}
+
+		// If another writer has replaced the request meanwhile, that was the time of its own write. It has recorded the right one.
+		if !there.Final() {
+			if now, err := ReadHandover(ctx, store, cluster, owner); err == nil && now.Final() {
+				return h.WriteOver(ctx, store, cluster, owner)
+			}
+		}
 	}
 	return WriteHandover(ctx, store, cluster, owner, &merged)
 }
