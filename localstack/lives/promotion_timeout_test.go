@@ -8,6 +8,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
+	"thermocline/wal/sleep"
 )
 
 // slowOldStore takes longer for each snapshot than a promotion of handOverTo may, once the last round has begun.
@@ -16,7 +17,7 @@ func (s scene) slowOldStore() object.Store {
 	link.SetHook(func(op faulty.Op) error {
 		_, err := s.to.Store.Head(s.ctx, clusterID+"/promoted")
 		if err == nil && format.LayoutOf(op.Key).Folder == format.KindSnapshot.Folder() {
-			time.Sleep(2 * time.Minute)
+			sleep.For(s.ctx, 2*time.Minute) // on the simulated clock
 		}
 		return nil
 	})

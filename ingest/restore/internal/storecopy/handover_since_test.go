@@ -25,7 +25,8 @@ func (s *withRival) Head(ctx context.Context, key string) (object.Info, error) {
 
 // The command and each broker write the final handover into the old store, all at about the same time.
 func TestTwoWritersOfAFinalHandoverKeepTheTimeOfTheRequest(t *testing.T) {
-	ctx, store := t.Context(), memory.New(memory.Options{})
+	now := time.Now()
+	ctx, store := t.Context(), memory.New(memory.Options{Now: func() time.Time { return now }})
 	succeeds := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -37,7 +38,7 @@ func TestTwoWritersOfAFinalHandoverKeepTheTimeOfTheRequest(t *testing.T) {
 	succeeds(request.WriteOver(ctx, store, "c", "o"))
 	want, err := request.HeldSince(ctx, store, "c", "o")
 	succeeds(err)
-	time.Sleep(5 * time.Millisecond)
+	now = now.Add(time.Minute)
 
 	final := request.Next(Replaced, "copy")
 	late := &withRival{store, func() { succeeds(final.WriteOver(ctx, store, "c", "o")) }}
