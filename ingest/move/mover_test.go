@@ -411,3 +411,25 @@ func TestCopyThatIsOfferedAgainIsRetired(t *testing.T) {
 		}
 	}
 }
+
+// Each try would cause a checkpoint, with which the promotion's last round begins again.
+func TestAClosedShardBeginsNoMove(t *testing.T) {
+	w, source, _ := wanted(t)
+	_, err := source.Commit(ctx, &partition.Close{Token: 1})
+	must(err)
+
+	w.asked = func(q move.Question) error {
+		t.Errorf("expected no question of a closed shard, found one of kind %v", q.Kind)
+		return nil
+	}
+	w.makeCut()
+	before := w.meta.Revision()
+	if source.work(); w.meta.Revision() != before {
+		t.Error("a closed shard has begun a move")
+	}
+
+	w.asked = nil
+	_, err = source.Commit(ctx, &partition.Close{})
+	must(err)
+	w.settle() // It fails unless the partition moves now.
+}

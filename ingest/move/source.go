@@ -32,6 +32,12 @@ func (m *Mover) Look(ctx context.Context) (again bool, err error) {
 	if out, _ := m.moves.Pending(); out.Number != 0 {
 		return true, nil
 	}
+
+	// A closed shard refuses the freeze. The try would still cause a checkpoint, which holds up the promotion.
+	if partition.ClosedFor(m.Shard.State()) != 0 {
+		return true, nil
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, stepMax)
 	defer cancel()
 	if err := errors.Join(m.forward(ctx, m.departed), m.forgetDeleted(ctx)); err != nil {
