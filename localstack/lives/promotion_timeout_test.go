@@ -15,7 +15,7 @@ import (
 func (s scene) slowOldStore() object.Store {
 	link := faulty.New(s.bucket.Store, 1)
 	link.SetHook(func(op faulty.Op) error {
-		_, err := s.to.Store.Head(s.ctx, clusterID+"/promoted")
+		_, err := s.to.Head(s.ctx, clusterID+"/promoted")
 		if err == nil && format.LayoutOf(op.Key).Folder == format.KindSnapshot.Folder() {
 			sleep.For(s.ctx, 2*time.Minute) // on the simulated clock
 		}
