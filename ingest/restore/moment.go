@@ -601,6 +601,7 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 	}
 
 	s.Later = len(later)
+	s.grown = hasNewRecords(set, later)
 	s.Stored = storedWith(set, later)
 	s.active = len(later) > 0 || partition.StoredOf(set).LastUnsealed() > 0
 	if err := p.findStranded(ctx, o, s, later, upTo); err != nil {
@@ -717,6 +718,15 @@ func (p *moment) producerIDsToSkip(ctx context.Context, o *Options, s *Shard) (i
 		}
 	}
 	return since(now.Term) + atRandomSince(now.Index), nil
+}
+
+// hasNewRecords tells whether later segments go beyond the end of a partition in a snapshot's state.
+func hasNewRecords(set *partition.Set, later []partition.Uploaded) bool {
+	isNew := func(w partition.Written) bool {
+		v, known := set.View(w.Key)
+		return !known || w.LastOffset >= v.LogEnd
+	}
+	return slices.ContainsFunc(later, func(u partition.Uploaded) bool { return slices.ContainsFunc(u.Partitions, isNew) })
 }
 
 // storedWith is the last index that a state's segments and later ones have.

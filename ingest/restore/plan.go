@@ -138,6 +138,8 @@ type Shard struct {
 	borrows   map[partition.Key][]uint32 // the lenders, by its snapshot
 	index     uint64                     // of its snapshot
 	lastEntry int64                      // the time of its snapshot's last entry, in Unix ms
+	// grown tells that later segments have records which its snapshot does not know.
+	grown bool
 	// ago is how many checkpoints before the chosen one its snapshot is from.
 	ago int
 	// starts are the log starts in a snapshot that is older than the checkpoint's.

@@ -344,6 +344,9 @@ func checkClosed(p *Plan, token uint64) error {
 		if token == 0 || s.closedFor != token {
 			return fmt.Errorf("shard %d has not closed", s.ID)
 		}
+		if s.grown { // A shard that opens again writes no snapshot for that.
+			return fmt.Errorf("shard %d has taken records since it closed", s.ID)
+		}
 		if len(s.Lost) > 0 {
 			return fmt.Errorf("shard %d has records that are not uploaded", s.ID)
 		}
