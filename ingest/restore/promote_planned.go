@@ -23,6 +23,8 @@ const (
 	closedPoll = 250 * time.Millisecond
 	// hearsWithin is how long the old site may take to close its first shard.
 	hearsWithin = 40 * time.Second
+	// lastLookWithin is how long a look for the closed shards may go on once the time is up.
+	lastLookWithin = 3 * time.Second
 	// cancelWithin bounds opening the old site again after a failure.
 	cancelWithin = 20 * time.Second
 )
@@ -46,9 +48,6 @@ func (p *Promotion) Planned(ctx context.Context, within time.Duration) (*Plan, [
 	}
 
 	plan, err := p.takeAll(ctx, h, within)
-	if err == nil {
-		err = checkStillClosed(ctx, p, h.Token)
-	}
 	if err != nil {
 		return nil, nil, p.giveUp(ctx, h, err)
 	}
@@ -81,27 +80,38 @@ func (p *Promotion) takeAll(ctx context.Context, h *storecopy.Handover, within t
 		return nil, err
 	}
 
-	deadline := time.Now().Add(within)
+	// The wait for the shards ends by itself, and says why. Its limit is for a read that hangs.
+	waiting, cancel := unlessDecided(ctx, h, within+lastLookWithin)
+	defer cancel()
+	copying, cancel := unlessDecided(ctx, h, within)
+	defer cancel()
 
 	p.Say("the old site is asked to refuse writes, and to upload all that it has")
-	checkpoint, err := p.awaitClosed(ctx, h.Token, within)
+	checkpoint, err := p.awaitClosed(waiting, h.Token, within)
+	if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+		return nil, fmt.Errorf("the old store %s was not read within %v: see that it responds, or raise --timeout", p.Old, within)
+	}
 	if err != nil {
 		return nil, err
 	}
 
 	p.Say("the old site has uploaded everything: copying the rest")
-	if h.Final() { // An earlier run has decided, so giving up would not open the old site.
-		return p.copyRest(ctx, h.Token, checkpoint)
-	}
-
-	copying, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-
 	plan, err := p.copyRest(copying, h.Token, checkpoint)
+	if err == nil {
+		err = checkStillClosed(copying, p, h.Token)
+	}
 	if err != nil && copying.Err() != nil && ctx.Err() == nil {
 		return nil, fmt.Errorf("the rest was not copied and checked within %v: let the copier catch up, or raise --timeout", within)
 	}
 	return plan, err
+}
+
+// unlessDecided sets a time limit, unless an earlier run has decided. Giving up would not open the old site then.
+func unlessDecided(ctx context.Context, h *storecopy.Handover, limit time.Duration) (context.Context, context.CancelFunc) {
+	if h.Final() {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, limit)
 }
 
 func (p *Promotion) checkPlanned(ctx context.Context) error {

@@ -1,6 +1,8 @@
 package lives
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,6 +36,53 @@ func TestTheTimeoutOfAPlannedPromotionCoversItsLastRound(t *testing.T) {
 			s.failf("expected the old site to take writes again, found %v", refusal)
 		}
 	})
+}
+
+func TestTheTimeoutOfAPlannedPromotionCoversEachReadOfTheOldStore(t *testing.T) {
+	const limit = time.Minute + 5*time.Second // That of handOverTo, and a last look.
+
+	for name, hangs := range map[string]func(s scene, key string) bool{
+		"while the shards close": func(_ scene, key string) bool { return format.LayoutOf(key).Folder == format.KindSnapshot.Folder() },
+		"after the last round": func(s scene, key string) bool {
+			return format.LayoutOf(key).Folder == format.FolderHandovers && s.hasNewestCheckpoint()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+				s.grow(1)
+
+				began := time.Now()
+				_, err := s.handOverTo(s.open(s.to.Store, hangingOnce{s.bucket.Store, func(key string) bool { return hangs(s, key) }, new(atomic.Bool)}))
+				if took := time.Since(began); took > limit {
+					s.failf("expected the old site to be closed for %v at most, found %v", limit, took)
+				}
+				s.expect(err, nil, "raise --timeout")
+				s.expect(err, nil, "takes writes again")
+			})
+		})
+	}
+}
+
+// hasNewestCheckpoint tells whether the copy has as many as the cluster has written.
+func (s scene) hasNewestCheckpoint() bool {
+	folder := string(format.FolderCheckpoints)
+	return len(keysIn(s.to, folder)) == len(keysIn(s.bucket, folder))
+}
+
+// hangingOnce takes ten minutes for the first read that is chosen.
+type hangingOnce struct {
+	object.Store
+	chosen func(key string) bool
+	hung   *atomic.Bool
+}
+
+// GetRange implements object.Store.
+func (s hangingOnce) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	if s.chosen(key) && !s.hung.Swap(true) && !sleep.For(ctx, 10*time.Minute) { // on the simulated clock
+		return 0, ctx.Err()
+	}
+	return s.Store.GetRange(ctx, key, offset, p)
 }
 
 // Giving up would leave no site that takes writes.
