@@ -157,7 +157,7 @@ func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
 		return err
 	}
 
-	promotion.Say("The promotion is cancelled. The first site takes writes again within seconds, if it has store.copy.url or --old-store may write. See that the copier runs.")
+	promotion.Say("The promotion is cancelled. The first site takes writes again within seconds, if it has store.copy.url or --old-store may write. Start the copier again if it has ended.")
 	return nil
 }
 

@@ -32,9 +32,24 @@ func TestTheTimeoutOfAPlannedPromotionCoversItsLastRound(t *testing.T) {
 
 		_, err := s.handOverTo(s.open(s.to.Store, s.slowOldStore()))
 		s.expect(err, nil, "raise --timeout")
+		s.expect(err, nil, "Start the copier again")
 		if refusal := s.lookIntoTheCopy().Refusal(); refusal != nil {
 			s.failf("expected the old site to take writes again, found %v", refusal)
 		}
+	})
+}
+
+// The copier ends when the last round begins, and nobody knows yet how that turns out.
+func TestACopierIsToBeStartedAgainAfterAPlannedPromotionHasFailed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		ended := make(chan error, 1)
+		go func() { ended <- s.copier(restore.CopyOptions{}).Follow(s.ctx, nil) }()
+
+		_, err := s.handOverTo(s.open(s.to.Store, s.slowOldStore()))
+		s.expect(err, nil, "Nothing was promoted")
+		s.expect(<-ended, restore.ErrCopyPromoted, "unless that promotion fails")
+		s.must(s.round(restore.CopyOptions{}))
 	})
 }
 

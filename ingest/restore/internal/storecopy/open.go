@@ -228,7 +228,8 @@ func (c *Copier) checkFence(ctx context.Context) error {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
 	if promoted {
-		return fmt.Errorf("the destination %s has %s, so it is the store of cluster %s now. Do not start this copier again: %w",
+		return fmt.Errorf("the destination %s has %s, so it is the store of cluster %s now, or about to be. "+
+			"Do not start this copier again, unless that promotion fails or is cancelled: %w",
 			c.o.To, PromotedKey(c.cluster), c.cluster, ErrPromoted)
 	}
 	return nil
