@@ -19,6 +19,52 @@ type movedGroup struct {
 	from, to, copies kadm.OffsetResponses
 }
 
+// movedPairs are the partitions of such topics, by name and number. One that could not be measured is missing.
+type movedPairs map[string]map[int32]*movedPair
+
+// noOffset stands for that of a group which is to begin where auto.offset.reset says.
+const noOffset = -1
+
+// translate returns the offset from which a group misses nothing here, for one of the source.
+// Beyond the copied records, the same offset names different records in the two clusters.
+func (pairs movedPairs) translate(theirs kadm.Offset) (ours kadm.Offset, known bool) {
+	p, known := pairs[theirs.Topic][theirs.Partition]
+	switch ours = theirs; {
+	case !known:
+	case theirs.At > p.from.end:
+		ours.At = noOffset
+	default:
+		ours.At = max(min(theirs.At, p.to.end), p.to.start)
+	}
+	return ours, known
+}
+
+// measureRead measures those of some topics in which a group has offsets in the source.
+// It follows the fetch of the offsets, so that none looks out of range because it is newer.
+func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, groups []movedGroup) movedPairs {
+	pairs := movedPairs{}
+	for some := range slices.Chunk(readBy(groups, topics), namesAtOnce) {
+		for _, p := range m.measureMoved(ctx, s, some) {
+			if pairs[p.from.topic] == nil {
+				pairs[p.from.topic] = map[int32]*movedPair{}
+			}
+			pairs[p.from.topic][p.from.partition] = p
+		}
+	}
+	return pairs
+}
+
+// readBy returns those of some topics in which a group has offsets in the source.
+func readBy(groups []movedGroup, topics []*topic) []*topic {
+	read := map[string]bool{}
+	for _, g := range groups {
+		for topic := range g.from {
+			read[topic] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !read[t.name] })
+}
+
 // checkMovedGroups notes the groups whose offsets in such topics have changed only in the source.
 func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 	if len(s.moved) == 0 {
@@ -34,16 +80,19 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 		}
 	}
 
+	unfinished := slices.DeleteFunc(slices.Clone(s.moved), func(t *topic) bool { return !stopped[t.name] })
+	pairs := m.measureRead(ctx, s, unfinished, groups)
+
 	for _, g := range groups {
 		// An offset in another topic tells nothing: it has no note, whether or not the group has read on.
 		own := slices.DeleteFunc(g.to.Sorted(), func(ours kadm.OffsetResponse) bool { return !stopped[ours.Topic] })
-		g.checkChanged(s, own)
+		g.checkChanged(s, pairs, own)
 		g.checkDeleted(s, own)
 
 		for _, theirs := range g.onlyInSource() {
-			if stopped[theirs.Topic] {
-				g.refuse(s, theirs, "has committed its first offset in the source since", resetCommand(g.name, theirs))
-			} else {
+			if wanted, known := pairs.translate(theirs); known && wanted.At != noOffset {
+				g.refuse(s, theirs, "has committed its first offset in the source since", groupCommand(g.name, wanted))
+			} else if !stopped[theirs.Topic] {
 				m.say.once("warning: %s was cut over before, and group %q has offsets in it that only the source has. "+
 					"If the group is to move, set them with thermocline group reset-offsets", theirs.Topic, g.name)
 			}
@@ -104,15 +153,20 @@ func committedIn(topics map[string]bool, r kadm.FetchOffsetsResponse) kadm.Offse
 }
 
 // checkChanged notes the offsets of the target for which the source has got another one since.
-func (g *movedGroup) checkChanged(s *survey, offsets []kadm.OffsetResponse) {
+func (g *movedGroup) checkChanged(s *survey, pairs movedPairs, offsets []kadm.OffsetResponse) {
 	for _, ours := range offsets {
 		theirs, kept := g.from.Lookup(ours.Topic, ours.Partition)
 		if !kept || theirs.At == ours.At {
 			continue
 		}
 
+		wanted, known := pairs.translate(theirs.Offset)
+		if !known || wanted.At == ours.At {
+			continue
+		}
+
 		noted, hasNote := g.copies.Lookup(ours.Topic, ours.Partition)
-		command := resetCommand(g.name, theirs.Offset)
+		command := groupCommand(g.name, wanted)
 
 		switch {
 		case isCopy(ours.Offset, g.copies):
@@ -131,7 +185,7 @@ func (g *movedGroup) checkDeleted(s *survey, offsets []kadm.OffsetResponse) {
 
 	for _, ours := range offsets {
 		if _, kept := g.from.Lookup(ours.Topic, ours.Partition); !kept {
-			command := fmt.Sprintf("delete-offsets %s --topic %s:%d", shellWords([]string{g.name}), ours.Topic, ours.Partition)
+			command := groupCommand(g.name, kadm.Offset{Topic: ours.Topic, Partition: ours.Partition, At: noOffset})
 			g.refuse(s, ours.Offset, "has lost its offset in the source since, where it would begin anew", command)
 		}
 	}
@@ -150,7 +204,11 @@ func (g *movedGroup) onlyInSource() (offsets []kadm.Offset) {
 	return offsets
 }
 
-func resetCommand(group string, to kadm.Offset) string {
+// groupCommand returns the arguments of `thermocline group` that give a group an offset, or noOffset.
+func groupCommand(group string, to kadm.Offset) string {
+	if to.At == noOffset {
+		return fmt.Sprintf("delete-offsets %s --topic %s:%d", shellWords([]string{group}), to.Topic, to.Partition)
+	}
 	return fmt.Sprintf("reset-offsets %s --topic %s:%d --to-offset %d", shellWords([]string{group}), to.Topic, to.Partition, to.At)
 }
 

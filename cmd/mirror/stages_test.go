@@ -1,0 +1,96 @@
+package mirror
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// copiedEnd is where the topics of a sweep end.
+const copiedEnd = 2 * firstOffset
+
+func appendRecords(t *testing.T, in *cluster, topic string, n int) {
+	t.Helper()
+	records := make([]*kgo.Record, n)
+	for i := range records {
+		records[i] = &kgo.Record{Topic: topic}
+	}
+	must(t, in.raw.ProduceSync(t.Context(), records...).FirstErr())
+}
+
+func trim(t *testing.T, in *cluster, topic string, before int64) {
+	t.Helper()
+	var starts kadm.Offsets
+	starts.AddOffset(topic, 0, before, -1)
+
+	deleted, err := in.DeleteRecords(t.Context(), starts)
+	must(t, err)
+	must(t, deleted.Error())
+}
+
+var printedCommand = regexp.MustCompile("thermocline group ([^`)\n]*)")
+
+// adviceFor returns the commands that the checks of a cut-over print, in refusals and warnings.
+func (s *sweep) adviceFor(groups, topics string) string {
+	var out strings.Builder
+	m := s.mirror(topics)
+	m.say.out = &out
+	must(s.t, m.Groups.Set(groups))
+
+	r, err := m.run(s.ctx, false, func(r *round) bool { return r.whole })
+	must(s.t, err)
+	m.checkReaders(s.ctx, &r.survey, r.groups)
+	for _, err := range r.list {
+		m.say.line("%v", err)
+	}
+
+	var commands []string
+	for _, found := range printedCommand.FindAllStringSubmatch(out.String(), -1) {
+		commands = append(commands, found[1])
+	}
+	return strings.Join(commands, "; ")
+}
+
+func (s *sweep) expectAdvice(groups, topics, expected string) {
+	s.t.Helper()
+	if found := s.adviceFor(groups, topics); found != expected {
+		s.t.Errorf("%s with --topics %s: expected the commands %q, found %q", groups, topics, expected, found)
+	}
+}
+
+func TestThePrintedCommandSkipsNoRecordThatOnlyTheTargetHas(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	for _, group := range []string{"on", "beyond", "back", "idle"} {
+		must(t, s.commit(s.source, group, member{}, s.second, firstOffset))
+	}
+	s.openSecond()
+
+	appendRecords(t, s.target, s.second, 8)
+	appendRecords(t, s.source, s.second, 5)
+	trim(t, s.target, s.second, 50)
+
+	for group, c := range map[string]struct {
+		there, here int64
+		command     string
+	}{
+		"on":           {copiedEnd + 5, copiedEnd, "reset-offsets 'on' --topic second:0 --to-offset 400"},
+		"begun":        {copiedEnd + 3, copiedEnd, "reset-offsets 'begun' --topic second:0 --to-offset 400"},
+		"back":         {10, 50, "reset-offsets 'back' --topic second:0 --to-offset 50"},
+		"beyond":       {copiedEnd + 6, noOffset, "delete-offsets 'beyond' --topic second:0"},
+		"begun-beyond": {copiedEnd + 6, noOffset, ""},
+	} {
+		must(t, s.commit(s.source, group, member{}, s.second, c.there))
+		s.expectAdvice(group+"|idle", s.second, c.command) // The notes of idle tell of the stopped cut-over.
+
+		if c.here == noOffset {
+			must(t, s.deleteOffset(s.target, &history{name: group}, s.second))
+		} else {
+			must(t, s.commit(s.target, group, member{}, s.second, c.here))
+		}
+		s.expectAdvice(group+"|idle", s.second, "")
+	}
+}
