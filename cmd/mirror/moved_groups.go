@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -13,10 +14,12 @@ import (
 // No offset is copied for a topic that is open here. But after a cut-over that was stopped midway, its consumers may
 // have gone back to the source. That cut-over has left its notes, which tell whose offsets here are still copies.
 
-// movedGroup is what a group has in the topics that are open here.
+// movedGroup is what a group has in the topics that are open here, or left out and so may be.
 type movedGroup struct {
 	name             string
 	from, to, copies kadm.OffsetResponses
+	// hadMembers tells that a consumer has joined it here, for whichever topic.
+	hadMembers bool
 }
 
 // movedPairs are the partitions of such topics, by name and number. One that could not be measured is missing.
@@ -67,7 +70,7 @@ func readBy(groups []movedGroup, topics []*topic) []*topic {
 
 // checkMovedGroups notes the groups whose offsets in such topics have changed only in the source.
 func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
-	if len(s.moved) == 0 {
+	if len(s.moved)+len(s.leftOut) == 0 {
 		return
 	}
 	groups := m.movedGroups(ctx, s)
@@ -76,7 +79,7 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 	stopped := map[string]bool{}
 	for _, g := range groups {
 		for topic := range g.copies {
-			stopped[topic] = true
+			stopped[topic] = m.named(topic)
 		}
 	}
 
@@ -92,12 +95,57 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 		for _, theirs := range g.onlyInSource() {
 			if wanted, known := pairs.translate(theirs); known && wanted.At != noOffset {
 				g.refuse(s, theirs, "has committed its first offset in the source since", groupCommand(g.name, wanted))
-			} else if !stopped[theirs.Topic] {
-				m.say.once("warning: %s was cut over before, and group %q has offsets in it that only the source has. "+
-					"If the group is to move, set them with thermocline group reset-offsets", theirs.Topic, g.name)
 			}
 		}
 	}
+
+	ended := slices.DeleteFunc(slices.Clone(s.moved), func(t *topic) bool { return stopped[t.name] })
+	m.nameUncopiedOffsets(ctx, groups, slices.Concat(ended, m.movedEarlier(ctx, readBy(groups, s.leftOut))))
+}
+
+// movedEarlier returns those of some topics that are known to have been cut over. They are not chosen, so the users need no rights on them.
+func (m *mirror) movedEarlier(ctx context.Context, leftOut []*topic) []*topic {
+	aside := &survey{}
+	for some := range slices.Chunk(leftOut, namesAtOnce) {
+		if err := m.sort(ctx, aside, some); err != nil {
+			m.say.once("warning: the groups' offsets are not compared in the topics that are left out: %v", err)
+		}
+	}
+	return aside.moved
+}
+
+// nameUncopiedOffsets warns of the groups that may have been left out when some topics were cut over.
+// It does not refuse: without notes, such a group looks like one that has moved.
+func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, topics []*topic) {
+	aside := &survey{}
+	pairs := m.measureRead(ctx, aside, topics, groups)
+	for _, err := range aside.first() {
+		m.say.once("warning: the groups' offsets are not compared in %v", err)
+	}
+
+	for _, g := range groups {
+		commands := map[string]string{}
+		for _, theirs := range g.from.Sorted() {
+			if wanted, known := pairs.translate(theirs.Offset); known && g.mayLack(theirs.Offset, wanted) {
+				commands[theirs.Topic] += "\n  thermocline group " + groupCommand(g.name, wanted)
+			}
+		}
+
+		for _, topic := range slices.Sorted(maps.Keys(commands)) {
+			m.say.once("warning: %s was cut over before, and group %q has offsets in it that only the source has. "+
+				"If it is to move, and has not read that topic here yet, run this once its consumers have stopped there:%s", topic, g.name, commands[topic])
+		}
+	}
+}
+
+// mayLack tells whether the group may need the translation of an offset of the source.
+// One that has had members here, and is further ahead, is taken to have read on.
+func (g *movedGroup) mayLack(theirs, wanted kadm.Offset) bool {
+	ours, here := g.to.Lookup(theirs.Topic, theirs.Partition)
+	if !here {
+		return wanted.At != noOffset
+	}
+	return ours.At != theirs.At && ours.At != wanted.At && (ours.At < wanted.At || !g.hadMembers)
 }
 
 // movedGroups returns the chosen groups that the source has, or that have notes.
@@ -120,7 +168,7 @@ func (m *mirror) movedGroups(ctx context.Context, s *survey) (groups []movedGrou
 	chosen = slices.DeleteFunc(chosen, func(name string) bool { return checkGroupName(name) != nil })
 
 	open := map[string]bool{}
-	for _, t := range s.moved {
+	for _, t := range slices.Concat(s.moved, s.leftOut) {
 		open[t.name] = true
 	}
 
@@ -139,7 +187,10 @@ func (m *mirror) movedGroups(ctx context.Context, s *survey) (groups []movedGrou
 
 			// The check of the mirrors' groups says what follows from a lacking right.
 			if !isDenied(err) && !s.add(err, "offsets of group %q", name) {
-				groups = append(groups, movedGroup{name, committedIn(open, theirs[name]), committedIn(open, ours[name]), committedIn(open, copies)})
+				groups = append(groups, movedGroup{
+					name: name, hadMembers: hadMembers(to[name]),
+					from: committedIn(open, theirs[name]), to: committedIn(open, ours[name]), copies: committedIn(open, copies),
+				})
 			}
 		}
 	}

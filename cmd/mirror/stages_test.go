@@ -94,3 +94,38 @@ func TestThePrintedCommandSkipsNoRecordThatOnlyTheTargetHas(t *testing.T) {
 		s.expectAdvice(group+"|idle", s.second, "")
 	}
 }
+
+func TestALaterStageNamesTheGroupsThatAnEarlierOneLeftOut(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	for _, group := range []string{"back", "forth", "idle", "moved"} {
+		must(t, s.commit(s.source, group, member{}, s.first, firstOffset))
+	}
+	s.once()
+
+	must(t, s.commit(s.source, "uncopied", member{}, s.first, 30))
+	m := s.mirror(s.first)
+	must(t, m.Groups.Set("none"))
+	must(t, cuttingOver{m}.cutOver(s.ctx, 0, nil))
+
+	appendRecords(t, s.target, s.first, 8)
+	must(t, s.commit(s.source, "back", member{}, s.first, 20))
+	must(t, s.commit(s.source, "forth", member{}, s.first, 300))
+
+	moved := &history{name: "moved", members: liveMembers}
+	must(t, s.join(moved))
+	must(t, s.commitHere(moved, s.first, copiedEnd+8))
+
+	for _, topics := range []string{s.second, ".*"} {
+		s.expectAdvice("uncopied", topics, "reset-offsets 'uncopied' --topic first:0 --to-offset 30")
+		s.expectAdvice("back", topics, "reset-offsets 'back' --topic first:0 --to-offset 20")
+		s.expectAdvice("forth", topics, "reset-offsets 'forth' --topic first:0 --to-offset 300")
+		s.expectAdvice("idle|moved", topics, "")
+	}
+
+	// Another stage's topic that is still mirrored gets its offsets later.
+	must(t, s.commit(s.source, "later", member{}, s.second, 30))
+	s.expectAdvice("later", s.first, "")
+
+	must(t, cuttingOver{s.mirror(s.second)}.cutOver(s.ctx, 0, nil))
+}

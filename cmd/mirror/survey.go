@@ -21,6 +21,8 @@ type survey struct {
 	// moved are those that have been cut over.
 	moved []*topic
 	pairs []*pair // of the mirrors, by topic and number
+	// leftOut are those that both clusters have, and that are not chosen. Their settings have not been read.
+	leftOut []*topic
 	// onlyInTarget are the names of chosen topics that the source does not show.
 	onlyInTarget []string
 	// inTarget are the names of all the target's topics, also of those that are not chosen.
@@ -117,10 +119,13 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 
 	var present []*topic
 	for _, d := range from.Topics.Sorted() {
+		t := &topic{name: d.Topic, origin: from.Cluster + "/" + d.ID.String(), from: d, to: to.Topics[d.Topic]}
+		if !m.named(t.name) && !d.IsInternal && t.to.Topic != "" {
+			s.leftOut = append(s.leftOut, t)
+		}
 		if !m.chosen(d) || s.add(d.Err, "topic %s in the source", d.Topic) {
 			continue
 		}
-		t := &topic{name: d.Topic, origin: from.Cluster + "/" + d.ID.String(), from: d, to: to.Topics[d.Topic]}
 		if t.to.Topic == "" {
 			s.missing = append(s.missing, t)
 		} else {
