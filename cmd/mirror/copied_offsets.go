@@ -234,13 +234,15 @@ func (g *group) mayMiss(p *position) bool {
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
 func (s *survey) checkAhead(groups []group) {
+	// The command names the partition: offsets in topics that have moved before are not copied again.
 	const text = "expected offset %d as in the source, found %d, and nothing shows that it has read here. If it was set back in the source, " +
-		"delete its offsets in the target (thermocline group delete-offsets), and they are copied again. If it has moved, leave it out (--groups) or add --accept-loss"
+		"delete this offset in the target (thermocline group %s), and it is copied again. If it has moved, leave it out (--groups) or add --accept-loss"
 
 	for _, g := range groups {
 		for _, p := range g.positions {
 			if g.mayMiss(&p) {
-				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At)), "group %q in %v", g.name, p.pair)
+				command := groupCommand(g.name, kadm.Offset{Topic: p.pair.to.topic, Partition: p.pair.to.partition, At: noOffset})
+				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, command)), "group %q in %v", g.name, p.pair)
 			}
 		}
 	}

@@ -129,3 +129,16 @@ func TestALaterStageNamesTheGroupsThatAnEarlierOneLeftOut(t *testing.T) {
 
 	must(t, cuttingOver{s.mirror(s.second)}.cutOver(s.ctx, 0, nil))
 }
+
+func TestTheAdviceForAGroupThatIsAheadSparesEarlierStages(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	s.cutOver(s.first)
+
+	// As release 0.3.0 leaves it: copied without a note, and set back in the source since.
+	must(t, s.commit(s.target, "ahead", member{}, s.first, copiedEnd))
+	must(t, s.commit(s.target, "ahead", member{}, s.second, firstOffset))
+	must(t, s.commit(s.source, "ahead", member{}, s.second, 20))
+
+	s.expectAdvice("ahead", s.second, "delete-offsets 'ahead' --topic second:0")
+}
