@@ -126,7 +126,7 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 	for _, g := range groups {
 		commands := map[string]string{}
 		for _, theirs := range g.from.Sorted() {
-			if wanted, known := pairs.translate(theirs.Offset); known && g.mayLack(theirs.Offset, wanted) {
+			if wanted, known := pairs.translate(theirs.Offset); known && g.mayLack(theirs.Offset, wanted, pairs) {
 				commands[theirs.Topic] += "\n  thermocline group " + groupCommand(g.name, wanted)
 			}
 		}
@@ -139,13 +139,15 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 }
 
 // mayLack tells whether the group may need the translation of an offset of the source.
-// One that has had members here, and is further ahead, is taken to have read on.
-func (g *movedGroup) mayLack(theirs, wanted kadm.Offset) bool {
+// One that is further ahead is taken to have read on, if it has had members here or is beyond the copied records.
+func (g *movedGroup) mayLack(theirs, wanted kadm.Offset, pairs movedPairs) bool {
 	ours, here := g.to.Lookup(theirs.Topic, theirs.Partition)
 	if !here {
 		return wanted.At != noOffset
 	}
-	return ours.At != theirs.At && ours.At != wanted.At && (ours.At < wanted.At || !g.hadMembers)
+
+	readsHere := g.hadMembers || ours.At > pairs[theirs.Topic][theirs.Partition].to.end
+	return ours.At != theirs.At && ours.At != wanted.At && (ours.At < wanted.At || !readsHere)
 }
 
 // movedGroups returns the chosen groups that the source has, or that have notes.

@@ -98,7 +98,7 @@ func TestThePrintedCommandSkipsNoRecordThatOnlyTheTargetHas(t *testing.T) {
 func TestALaterStageNamesTheGroupsThatAnEarlierOneLeftOut(t *testing.T) {
 	t.Parallel()
 	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
-	for _, group := range []string{"back", "forth", "idle", "moved"} {
+	for _, group := range []string{"back", "forth", "idle", "moved", "assigns"} {
 		must(t, s.commit(s.source, group, member{}, s.first, firstOffset))
 	}
 	s.once()
@@ -114,13 +114,14 @@ func TestALaterStageNamesTheGroupsThatAnEarlierOneLeftOut(t *testing.T) {
 
 	moved := &history{name: "moved", members: liveMembers}
 	must(t, s.join(moved))
-	must(t, s.commitHere(moved, s.first, copiedEnd+8))
+	must(t, s.commitHere(moved, s.first, copiedEnd))
+	must(t, s.commit(s.target, "assigns", member{}, s.first, copiedEnd+8))
 
 	for _, topics := range []string{s.second, ".*"} {
 		s.expectAdvice("uncopied", topics, "reset-offsets 'uncopied' --topic first:0 --to-offset 30")
 		s.expectAdvice("back", topics, "reset-offsets 'back' --topic first:0 --to-offset 20")
 		s.expectAdvice("forth", topics, "reset-offsets 'forth' --topic first:0 --to-offset 300")
-		s.expectAdvice("idle|moved", topics, "")
+		s.expectAdvice("idle|moved|assigns", topics, "")
 	}
 
 	// Another stage's topic that is still mirrored gets its offsets later.
