@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"golang.org/x/sync/errgroup"
 )
 
 // No offset is copied for a topic that is open here. But after a cut-over that was stopped midway, its consumers may
@@ -22,7 +23,8 @@ type movedGroup struct {
 	hadMembers bool
 }
 
-// movedPairs are the partitions of such topics, by name and number. One that could not be measured is missing.
+// movedPairs are the partitions of such topics, by name and number. One is missing if it could not be measured,
+// or if the source has another log now.
 type movedPairs map[string]map[int32]*movedPair
 
 // noOffset stands for that of a group which is to begin where auto.offset.reset says.
@@ -47,7 +49,7 @@ func (pairs movedPairs) translate(theirs kadm.Offset) (ours kadm.Offset, known b
 func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, groups []movedGroup) movedPairs {
 	pairs := movedPairs{}
 	for some := range slices.Chunk(readBy(groups, topics), namesAtOnce) {
-		for _, p := range m.measureMoved(ctx, s, some) {
+		for _, p := range m.withoutOtherLogs(ctx, m.measureMoved(ctx, s, some)) {
 			if pairs[p.from.topic] == nil {
 				pairs[p.from.topic] = map[int32]*movedPair{}
 			}
@@ -55,6 +57,25 @@ func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, gr
 		}
 	}
 	return pairs
+}
+
+// withoutOtherLogs leaves out the partitions that the source has made anew. Their offsets mean nothing here.
+func (m *mirror) withoutOtherLogs(ctx context.Context, pairs []*movedPair) []*movedPair {
+	var readers errgroup.Group
+	readers.SetLimit(stepsAtOnce)
+
+	for i, p := range pairs {
+		readers.Go(func() error {
+			// For a chosen topic, checkMoved has the error. Any other takes no right to read it.
+			if anew, err := p.isMadeAnew(ctx, m.source, m.target); anew && err == nil {
+				pairs[i] = nil
+			}
+			return nil
+		})
+	}
+	_ = readers.Wait() // They return no error.
+
+	return slices.DeleteFunc(pairs, func(p *movedPair) bool { return p == nil })
 }
 
 // readBy returns those of some topics in which a group has offsets in the source.

@@ -143,3 +143,22 @@ func TestTheAdviceForAGroupThatIsAheadSparesEarlierStages(t *testing.T) {
 
 	s.expectAdvice("ahead", s.second, "delete-offsets 'ahead' --topic second:0")
 }
+
+func TestNoCommandIsPrintedForAnOffsetInAnotherLog(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	must(t, s.commit(s.source, "lags", member{}, s.second, 2))
+	s.openSecond()
+
+	_, err := s.source.DeleteTopic(s.ctx, s.second)
+	must(t, err)
+	_, err = s.source.CreateTopic(s.ctx, 1, 1, nil, s.second)
+	must(t, err)
+
+	s.source = connect(t, s.source.raw.OptValue(kgo.SeedBrokers).([]string)[0]) // The other client keeps to the old topic's id.
+	appendRecords(t, s.source, s.second, 7)
+	must(t, s.commit(s.source, "lags", member{}, s.second, 7))
+
+	s.expectAdvice("lags", s.second, "")
+	s.expectAdvice("lags", s.first, "")
+}
