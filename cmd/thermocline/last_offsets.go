@@ -33,6 +33,9 @@ const (
 // errSkipsUnknown comes with offsets that are right unless their partitions have skipped some.
 var errSkipsUnknown = errors.New("the object store may be slow or down. If offsets were skipped after a loss, -N would count them")
 
+// errSkipsNeedRead comes with the refusal of a probe. What helps depends on the command.
+var errSkipsNeedRead = errors.New("it may have skipped offsets after a loss, and finding those needs Read on it")
+
 // searches are those for the last offsets of a topic's partitions, by partition.
 type searches map[int32]*skip.Search
 
@@ -48,7 +51,11 @@ func lastOffsetsOf(ctx context.Context, cl *kgo.Client, topic string, count int6
 		}
 	}
 
-	if err := all.run(ctx, cl, topic); err != nil {
+	err := all.run(ctx, cl, topic)
+	if errors.Is(err, errSkipsNeedRead) {
+		err = fmt.Errorf("%w. offset:N needs no such search", err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("looking for the last %d offsets of %s: %w", count, cli.Shown(topic), err)
 	}
 
@@ -192,7 +199,7 @@ func (s searches) take(got []kmsg.FetchResponseTopicPartition) (answered int, _ 
 
 		switch {
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
-			return answered, fmt.Errorf("it may have skipped offsets after a loss, and finding those needs Read on it. offset:N does not: %w", cli.Refused(err, ""))
+			return answered, fmt.Errorf("%w: %w", errSkipsNeedRead, cli.Refused(err, ""))
 		case asked && (final || len(p.RecordBatches) > 0):
 			search.Take(p.RecordBatches)
 			answered++

@@ -215,7 +215,7 @@ func TestATrimByOneWhoMayNotRead(t *testing.T) {
 	})
 	trim := []string{"topic", "trim", "wide", "--dry-run", "--before", "-1", "-b", c.bootstrap}
 
-	if _, err := execute(t, "", trim...); err == nil || !strings.Contains(err.Error(), "needs Read") {
+	if _, err := execute(t, "", trim...); err == nil || !strings.Contains(err.Error(), "needs Read") || !strings.Contains(err.Error(), "offset:N") {
 		t.Errorf("after a restore: expected a refusal, found %v", err)
 	}
 
@@ -223,6 +223,17 @@ func TestATrimByOneWhoMayNotRead(t *testing.T) {
 	c.fetches.Store(0)
 	if out := mustCLI(t, "", trim...); !strings.Contains(out, "would delete 1200 offsets") || c.fetches.Load() > 0 {
 		t.Errorf("without a restore: found %q after %d fetches", out, c.fetches.Load())
+	}
+}
+
+func TestARestoreByOneWhoMayNotRead(t *testing.T) {
+	c := newWideCluster(t, func(_ kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		p.ErrorCode = kerr.TopicAuthorizationFailed.Code
+	})
+
+	_, err := emptyTopic(t.Context(), c.client, "wide", widePartitions)
+	if err == nil || !strings.Contains(err.Error(), "needs Read") || strings.Contains(err.Error(), "offset:N") {
+		t.Errorf("expected a refusal that names Read and no offset, found %v", err)
 	}
 }
 
