@@ -151,6 +151,10 @@ func distinct(names []string) []string {
 }
 
 func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
+	if err := refuseEmpty(cmd, "store", "as-of", "missing-from"); err != nil {
+		return err
+	}
+
 	ctx := cmd.Context()
 	o, asOf, err := r.times(time.Now())
 	if err != nil {

@@ -90,6 +90,9 @@ A deleted topic can return as long as restore.window.ms says.`,
 			if cmd.Flags().Changed("topic") && len(r.topics) == 0 {
 				return errors.New("--topic is empty: name a topic, or leave the flag out to restore the whole cluster")
 			}
+			if err := refuseEmpty(cmd, "config", "store", "from", "to"); err != nil {
+				return err
+			}
 			return r.run(cmd)
 		},
 	}
