@@ -94,6 +94,8 @@ func (c *copying) check() error {
 		return errors.New("--keep and --interval are more than 0, for example 24h and 5s")
 	case c.follow && c.verify:
 		return errors.New("--verify ends by itself: run it beside the copier that has --follow")
+	case !c.verify && sameStore(c.from, c.to): // A copy whose source is lost can still be checked against itself.
+		return errors.New("the source and --to are the same store: name another place for the copy")
 	}
 
 	if err := checkTransfer(&c.options, c.bandwidth); err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"path"
@@ -30,6 +31,22 @@ func errHoldsNewStore(old, next object.Store, cluster string) error {
 func liesWithin(inner, outer string) bool {
 	in, out := placeOfStore(inner), placeOfStore(outer)
 	return out != "" && strings.HasPrefix(in, out+"/")
+}
+
+// sameStore tells whether two URLs name one store. It misses a server that has two names.
+// With other keys, a bucket's name may be that of another tenant's bucket.
+func sameStore(a, b string) bool {
+	place := placeOfStore(a)
+	return place != "" && place == placeOfStore(b) && keysOfStore(a) == keysOfStore(b)
+}
+
+// keysOfStore tells where the keys of a store's URL come from. Each scheme has its own variables for them.
+func keysOfStore(rawURL string) string {
+	u, err := url.Parse(rawURL)
+	if err != nil {
+		return rawURL
+	}
+	return cmp.Or(u.Query().Get("credentials"), u.User.Username(), u.Scheme)
 }
 
 // placeOfStore is the same for a bucket's s3:// and minio:// URLs, and for a directory and a link to it. It is "" if there is no place.

@@ -55,3 +55,26 @@ func TestCopyAndMoveWarnOfAStoreWithinTheOther(t *testing.T) {
 		}
 	}
 }
+
+func TestAStoreIsNotCopiedOntoItself(t *testing.T) {
+	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(dir, link); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, to := range []string{dir, dir + "/", link} {
+		expectError(t, "store copy --from file://"+dir+" --to file://"+to, "the same store")
+	}
+
+	const bucket = "minio://127.0.0.1:1/events"
+	for other, same := range map[string]bool{
+		bucket + "/?credentials=/a":                              true,
+		"s3://events?endpoint=http://127.0.0.1:1&credentials=/a": true,
+		bucket + "?credentials=/b":                               false,
+		bucket + "/copy?credentials=/a":                          false,
+	} {
+		if found := sameStore(bucket+"?credentials=/a", other); found != same {
+			t.Errorf("%s: expected the same store %t, found %t", other, same, found)
+		}
+	}
+}
