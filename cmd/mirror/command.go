@@ -134,6 +134,9 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		patience: patience, commitTime: commitTime,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
+	if o.Groups.text == "" {
+		m.say.line("warning: --groups is empty, so no group's offsets are copied or compared. Leave the flag out for all groups")
+	}
 	m.notes = notes{target: m.target, say: &m.say, groups: o.Groups}
 	if o.fromRegistry.URLs != "" {
 		from, fromErr := o.fromRegistry.Open(&o.registryLogin)
