@@ -1,18 +1,13 @@
 package main
 
-import (
-	"fmt"
+import "github.com/spf13/cobra"
 
-	"github.com/spf13/cobra"
-)
-
-// refuseEmpty fails if one of these flags was given an empty value, as a script's unset variable does.
-// It is for flags without which the command would take another store, time or set of records.
-func refuseEmpty(cmd *cobra.Command, names ...string) error {
+// warnOfEmpty names those of some flags that were given an empty value, as a script's unset variable does.
+// Without them the command takes another store, time or set of records. Some scripts rely on that, so it goes on.
+func warnOfEmpty(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
 		if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
-			return fmt.Errorf("--%s is empty: give it a value, or leave the flag out", name)
+			cmd.PrintErrf("WARNING: --%s is empty, so the command goes on as if it were left out\n", name)
 		}
 	}
-	return nil
 }

@@ -1,16 +1,29 @@
 package main
 
-import "testing"
+import (
+	"io"
+	"strings"
+	"testing"
+)
 
-func TestAnEmptyFlagDoesNotChooseAnotherStoreOrTime(t *testing.T) {
-	t.Setenv("THERMOCLINE_STORE_URL", "file://"+t.TempDir())
-
-	for command, flags := range map[string][]string{
-		"restore":        {"config", "store", "from", "to"},
-		"replay flights": {"store", "as-of", "missing-from"},
+func TestAnEmptyFlagGetsAWarning(t *testing.T) {
+	// Each line has a mistake, which ends the command before it opens anything.
+	for line, flags := range map[string][]string{
+		"restore --output=none":        {"config", "store", "from", "to"},
+		"replay flights --from=sooner": {"store", "as-of", "missing-from"},
+		"promote --sample":             {"config", "store", "old-store"},
 	} {
 		for _, flag := range flags {
-			expectError(t, command+" --"+flag+"=", "--"+flag+" is empty")
+			var said strings.Builder
+			cmd := root()
+			cmd.SetOut(io.Discard)
+			cmd.SetErr(&said)
+			cmd.SetArgs(append(strings.Fields(line), "--"+flag+"="))
+
+			err := cmd.ExecuteContext(t.Context())
+			if err == nil || strings.Count(said.String(), " is empty") != 1 || !strings.Contains(said.String(), "--"+flag+" is empty") {
+				t.Errorf("%s: expected a warning of only --%s, found %q and the error %v", line, flag, &said, err)
+			}
 		}
 	}
 }

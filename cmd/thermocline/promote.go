@@ -96,6 +96,7 @@ func (p *promoting) check() error {
 }
 
 func (p *promoting) run(cmd *cobra.Command) (err error) {
+	warnOfEmpty(cmd, "config", "store", "old-store")
 	if err := p.check(); err != nil {
 		return err
 	}

@@ -151,9 +151,7 @@ func distinct(names []string) []string {
 }
 
 func (r *replaying) run(cmd *cobra.Command, names []string) (err error) {
-	if err := refuseEmpty(cmd, "store", "as-of", "missing-from"); err != nil {
-		return err
-	}
+	warnOfEmpty(cmd, "store", "as-of", "missing-from")
 
 	ctx := cmd.Context()
 	o, asOf, err := r.times(time.Now())

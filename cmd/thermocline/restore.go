@@ -82,6 +82,7 @@ A deleted topic can return as long as restore.window.ms says.`,
   thermocline restore --config broker.yaml --topic flights -b b1:9092`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			warnOfEmpty(cmd, "config", "store", "from", "to")
 			if err := r.output.Check(); err != nil {
 				return err
 			}
@@ -89,9 +90,6 @@ A deleted topic can return as long as restore.window.ms says.`,
 			// A script's empty variable must not turn this into a restore of the whole cluster.
 			if cmd.Flags().Changed("topic") && len(r.topics) == 0 {
 				return errors.New("--topic is empty: name a topic, or leave the flag out to restore the whole cluster")
-			}
-			if err := refuseEmpty(cmd, "config", "store", "from", "to"); err != nil {
-				return err
 			}
 			return r.run(cmd)
 		},
