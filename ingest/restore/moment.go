@@ -726,7 +726,12 @@ func hasNewRecords(set *partition.Set, later []partition.Uploaded) bool {
 		v, known := set.View(w.Key)
 		return !known || w.LastOffset >= v.LogEnd
 	}
-	return slices.ContainsFunc(later, func(u partition.Uploaded) bool { return slices.ContainsFunc(u.Partitions, isNew) })
+
+	// A segment whose upload was never committed can have older records, of a topic that was deleted since.
+	snapshotIndex := set.Status().Index
+	return slices.ContainsFunc(later, func(u partition.Uploaded) bool {
+		return u.Row.LastIndex > snapshotIndex && slices.ContainsFunc(u.Partitions, isNew)
+	})
 }
 
 // storedWith is the last index that a state's segments and later ones have.
