@@ -331,18 +331,30 @@ func (w *rewinding) remembered(ctx context.Context, base *baseline) (map[uint32]
 	return last, nil
 }
 
+// warnOfPending names the transactions that have ended in some partition long ago, and not in their group.
+// The group's shard may have missed that end in its partitions too, where the records then count as aborted.
+func (w *rewinding) warnOfPending() {
+	doubtful := map[name]bool{}
+	for at, s := range w.slots {
+		found := false
+		for n := range s.pending {
+			if w.h.fates[n] == nil && n.number <= w.h.safe[n.producer] {
+				doubtful[n], found = true, true
+			}
+		}
+
+		if found {
+			w.o.Say("shard %d: coordinator slot %d has offsets of a transaction that ended too long ago to tell how: they are dropped, and its job may repeat it", at.shard.ID, at.slot)
+		}
+	}
+	w.name(slices.Collect(maps.Keys(doubtful)))
+}
+
 // warn names the slots with offsets of transactions from before the baseline of which no segment
 // tells. Those may have had nothing but offsets, or all their records in a shard that died while it
 // seemed idle; taking them back would undo hours of work on a guess.
 func (w *rewinding) warn(ctx context.Context, base *baseline) error {
-	for at, s := range w.slots {
-		for n := range s.pending {
-			if w.h.fates[n] == nil && n.number <= w.h.safe[n.producer] {
-				w.o.Say("shard %d: coordinator slot %d has offsets of a transaction that ended too long ago to tell how: they are dropped, and its job may repeat it", at.shard.ID, at.slot)
-				break
-			}
-		}
-	}
+	w.warnOfPending()
 	if base.settles(base.far) {
 		return nil
 	}

@@ -48,7 +48,7 @@ func TestSites(t *testing.T) {
 
 func TestSitesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456, 11048, 11182, 12234, 12333, 16210, 16248} {
+	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456, 11048, 11182, 12234, 12333, 16210, 16248, 16634} {
 		synctest.Test(t, func(t *testing.T) { withSites(newLife(t, seed, pages), noBug).run() })
 	}
 }
