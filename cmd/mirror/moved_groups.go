@@ -60,22 +60,29 @@ func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, gr
 }
 
 // withoutOtherLogs leaves out the partitions that the source has made anew. Their offsets mean nothing here.
-func (m *mirror) withoutOtherLogs(ctx context.Context, pairs []*movedPair) []*movedPair {
+// One that cannot be compared stays, with a warning: a topic that is not chosen takes no right to read it.
+func (m *mirror) withoutOtherLogs(ctx context.Context, pairs []*movedPair) (kept []*movedPair) {
+	anew, failures := make([]bool, len(pairs)), make([]error, len(pairs))
+
 	var readers errgroup.Group
 	readers.SetLimit(stepsAtOnce)
-
 	for i, p := range pairs {
 		readers.Go(func() error {
-			// For a chosen topic, checkMoved has the error. Any other takes no right to read it.
-			if anew, err := p.isMadeAnew(ctx, m.source, m.target); anew && err == nil {
-				pairs[i] = nil
-			}
+			anew[i], failures[i] = p.isMadeAnew(ctx, m.source, m.target)
 			return nil
 		})
 	}
-	_ = readers.Wait() // They return no error.
+	_ = readers.Wait() // The failures are noted.
 
-	return slices.DeleteFunc(pairs, func(p *movedPair) bool { return p == nil })
+	for i, p := range pairs {
+		if failures[i] != nil {
+			m.say.once("warning: %s cannot be compared. If the source has made it anew, do not run the commands for its offsets: %v", p.from.topic, failures[i])
+		}
+		if failures[i] != nil || !anew[i] {
+			kept = append(kept, p)
+		}
+	}
+	return kept
 }
 
 // readBy returns those of some topics in which a group has offsets in the source.

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"regexp"
 	"strings"
 	"testing"
@@ -161,4 +162,25 @@ func TestNoCommandIsPrintedForAnOffsetInAnotherLog(t *testing.T) {
 
 	s.expectAdvice("lags", s.second, "")
 	s.expectAdvice("lags", s.first, "")
+}
+
+func TestALogThatCannotBeComparedGetsAWarning(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	s.openSecond()
+
+	var out strings.Builder
+	m := s.mirror(s.second)
+	m.say.out = &out
+	r, err := m.run(s.ctx, false, func(r *round) bool { return r.whole })
+	must(t, err)
+	pairs := m.measureMoved(s.ctx, &r.survey, r.moved)
+
+	failing, cancel := context.WithCancel(s.ctx)
+	cancel()
+
+	kept := m.withoutOtherLogs(failing, pairs)
+	if len(kept) != 1 || !strings.Contains(out.String(), s.second+" cannot be compared") {
+		t.Errorf("expected the partition and a warning, found %d partitions and %q", len(kept), &out)
+	}
 }
