@@ -72,7 +72,7 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 	}
 
 	named, _ := p.Cut.Snapshot(s.ID)
-	if named.Object.Number>>lifeBits > s.Stored>>lifeBits {
+	if s.predates(named.Object) {
 		s.broken = fmt.Sprintf("no snapshot of shard %d since its last restore or recovery can be read: it returns as it was before that", s.ID)
 	}
 	if s.Stored >= upTo {
@@ -81,11 +81,12 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 
 	stranded := s.segments.where(func(n format.Name) bool {
 		sameLife := n.Number>>lifeBits == s.Stored>>lifeBits
-		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && !recoveredSince(o, s, n) && (p.latest(o) || sameLife)
+		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && (p.latest(o) || sameLife) &&
+			!(s.endsAtRecovery && recoveredSince(o, s, n))
 	})
 	if len(stranded) == 0 {
 		uploaded, err := p.uploadedLater(ctx, o, s)
-		if err == nil && !uploaded && p.Copy != nil && p.latest(o) {
+		if err == nil && !uploaded && p.Copy != nil && !s.endsAtRecovery {
 			uploaded, err = s.copiedLater(ctx, o.Store, p.Copy)
 		}
 		if err != nil || !uploaded {
@@ -105,6 +106,11 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 			s.uploaded[w.Key] = extent{topic: w.Topic, end: max(s.uploaded[w.Key].end, w.LastOffset+1)}
 		}
 	})
+}
+
+// predates tells that all which a shard returns with is from before the restore or recovery that has led to a snapshot.
+func (s *Shard) predates(snapshot format.Name) bool {
+	return snapshot.Number>>lifeBits > s.Stored>>lifeBits
 }
 
 // recoveredSince tells an object of an incarnation that began after a past moment: it proves no

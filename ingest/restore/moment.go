@@ -210,6 +210,13 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 		for id := range s.Revisions {
 			p.had[id] = p.Cut.Number != 0
 		}
+
+		// Without its snapshot a shard can return from before a promotion, with topics that the promotion has left out.
+		if named, _ := p.Cut.Snapshot(s.ID); s.predates(named.Object) {
+			for _, t := range s.State.Topics() {
+				p.had[t.ID] = p.Cut.Number != 0
+			}
+		}
 	}
 
 	// All shards go on together: compaction and moves keep the newest snapshots consistent, and no mixture.
@@ -587,7 +594,9 @@ func (p *moment) revive(ctx context.Context, o *Options, s *Shard, upTo uint64, 
 
 	later, err := s.segments.follow(ctx, set.Manifest(), now.Term, upTo)
 	if !o.To.IsZero() {
-		later = p.beforeRecovery(s, later)
+		before := p.beforeRecovery(s, later)
+		s.endsAtRecovery = len(before) < len(later)
+		later = before
 	}
 	if err == nil && !p.readOnly {
 		err = newest(ctx, o.Store, p.Cluster, later)

@@ -140,6 +140,8 @@ type Shard struct {
 	lastEntry int64                      // the time of its snapshot's last entry, in Unix ms
 	// grown tells that later segments have records which its snapshot does not know.
 	grown bool
+	// endsAtRecovery tells that later segments were left out of a past moment, since a recovery has given up its records.
+	endsAtRecovery bool
 	// ago is how many checkpoints before the chosen one its snapshot is from.
 	ago int
 	// starts are the log starts in a snapshot that is older than the checkpoint's.

@@ -39,6 +39,8 @@ type checkpoint struct {
 	*format.Cut
 	at      time.Time
 	history *history
+	// copied is set in a store that has got it from a copier: the offsets up to which that owed each partition's records.
+	copied map[*partitionLog]int64
 }
 
 // Put implements object.Store.
@@ -50,7 +52,7 @@ func (b *bucket) Put(ctx context.Context, key string, body object.Body, o object
 		return nil
 	}
 	c, err := format.ParseCut(b.read(key))
-	b.written = append(b.written, &checkpoint{c, time.Now(), b.life.history})
+	b.written = append(b.written, &checkpoint{Cut: c, at: time.Now(), history: b.life.history})
 	return err
 }
 

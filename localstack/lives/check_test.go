@@ -201,7 +201,7 @@ func (a *audit) offsets(h *history, got *cluster, covered func(entry) bool) {
 		}
 	}
 	for _, c := range h.commits {
-		if !covered(c.entry) {
+		if !covered(c.entry) || got.readersMove {
 			return
 		}
 		p := c.partition

@@ -97,6 +97,9 @@ func (l *life) createWith(name string, config map[string]string) {
 	l.topics++
 	row := metadata.Topic{Name: name, ID: metadata.TopicID{byte(l.topics), 1}, Config: config, Created: time.Now()}
 	t := &topic{name: name, id: row.ID, compacted: row.Config["cleanup.policy"] == "compact", created: time.Now()}
+	if n := len(l.bucket.written); n > 0 && l.bucket.written[n-1].at.Equal(t.created) {
+		t.created = t.created.Add(time.Nanosecond) // The virtual clock has stood still since that checkpoint.
+	}
 	for n := range int32(1 + l.rand.IntN(3)) {
 		row.Shards = append(row.Shards, metadata.ShardID(1+l.rand.IntN(l.shards)))
 		t.partitions = append(t.partitions, &partitionLog{topic: t, number: n})

@@ -31,6 +31,8 @@ type topic struct {
 	compacted        bool
 	created, deleted time.Time
 	partitions       []*partitionLog
+	// halfDeleted: a recovery has brought it back after its deletion, which some shards may have carried out.
+	halfDeleted bool
 }
 
 // partitionLog is all that has happened in a partition, in order.
@@ -147,7 +149,8 @@ func (h *history) continued(got *cluster, settle settler) *history {
 			}
 			continue
 		}
-		t := &topic{name: old.name, id: old.id, compacted: old.compacted, created: old.created}
+		t := &topic{name: old.name, id: old.id, compacted: old.compacted, created: old.created, halfDeleted: old.halfDeleted}
+		t.halfDeleted = t.halfDeleted || h.recovered && !old.deleted.IsZero()
 		for n, r := range readings {
 			p := &partitionLog{topic: t, number: int32(n)}
 			p.inherit(old.partitions[n], r, settle)

@@ -42,6 +42,15 @@ func TestDeletedTopicsOutlastTwoRecoveries(t *testing.T) {
 	}
 }
 
+// In 16037 a restore to a time lacks a segment that was uploaded after a recovery without a loss.
+// The others need what the model knows of revived topics, namesakes and moving slots.
+func TestLivesThatOnceFailed(t *testing.T) {
+	pages := startPagedServer(t)
+	for _, seed := range []uint64{16015, 16037, 20183, 20415, 20454} {
+		synctest.Test(t, func(t *testing.T) { live(t, seed, pages) })
+	}
+}
+
 // life is one run of the model. Only the test's goroutine changes it, or one that this waits for.
 type life struct {
 	t     *testing.T

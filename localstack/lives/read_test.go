@@ -37,6 +37,8 @@ type reading struct {
 type cluster struct {
 	topics    map[metadata.TopicID][]*reading
 	positions []group.Position
+	// readersMove tells that the slot of the readers is between two shards, so that they have to wait.
+	readersMove bool
 }
 
 func newReading() *reading { return &reading{records: map[int64]record{}, markers: map[int64]bool{}} }
@@ -135,6 +137,7 @@ func (l *life) readRunning() *cluster {
 			case row.HasSlots() && s != nil:
 				got.addPositions(s.Slot(uint32(n)))
 			case row.HasSlots():
+				got.readersMove = got.readersMove || n == 0 && len(l.broker.view.Cluster().Moves) > 0
 			case s == nil:
 				got.topics[row.ID] = append(got.topics[row.ID], nil)
 			default:

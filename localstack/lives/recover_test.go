@@ -2,6 +2,7 @@ package lives
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -157,7 +158,8 @@ func (l *life) rebuild(m *machine, embedded bool, said *output) (proven bool) {
 func (l *life) goOnAfterLoss(what string, former *history, said *output, covered func(entry) bool) {
 	got, a, newest := l.readRunning(), l.newAudit(what), l.bucket.checkpoints(time.Time{})
 	a.topics(former, got, newest[0].at, func(t *topic) bool {
-		return t.deleted.IsZero() && (t.existsAt(newest[0].at) || t.hasDue(nothing, time.Time{}))
+		unserved := said.has(fmt.Sprintf("the records of %s stay in their shards", t.id))
+		return t.deleted.IsZero() && (t.existsAt(newest[0].at) || t.hasDue(nothing, time.Time{}) && !unserved)
 	})
 	l.namesakeWasKept = l.namesakeWasKept || said.has("stay in their shards")
 
@@ -171,7 +173,7 @@ func (l *life) goOnAfterLoss(what string, former *history, said *output, covered
 			if r.stable < r.end {
 				l.failf("%s: a transaction hangs: the last stable offset of %v is %d, expected %d", what, p, r.stable, r.end)
 			}
-			if !t.deleted.IsZero() || said.names(t.name, p.number) {
+			if !t.deleted.IsZero() || said.names(t.name, p.number) || got.topics[t.id] == nil {
 				if got.topics[t.id] != nil && r.lacks(w.from, w.to, r.endIn(p)) {
 					setbacks++
 				}

@@ -31,6 +31,7 @@ func (l *life) replay() {
 			l.checkReplay(r, t, found, covered, at)
 		case !t.hasDue(covered, at), err == nil && len(found.Gaps) > 0:
 		case err == nil && r.damaged() && len(found.Partitions) == 0: // all that it knows of the name is lost
+		case err == nil && r.segmentLost && len(found.Lost) > 0 && t.created.After(r.checkpoints[0].at): // It lies behind the loss that is named.
 		case err == nil:
 			l.failf("%s: wrong topic: it reads #%d in the place of %v", r.what, found.ID[0], t)
 		case r.damaged() && errors.Is(err, object.ErrNotFound):

@@ -71,6 +71,7 @@ func (l *life) prepare(what string) *run {
 		}
 		r.to = pick(l, news[:min(len(news), pick(l, []int{1, 3, len(news)}))]).at.Add(time.Millisecond).Truncate(time.Millisecond)
 		r.what, r.checkpoints = what+" to a time", l.bucket.checkpoints(r.to)
+		r.copied = r.checkpoints[0].copied
 	}
 	c := r.checkpoints[0]
 	var indexes []string
@@ -184,7 +185,7 @@ func (l *life) gapsOfRecords(r *run, gaps []restore.Gap) []restore.Gap {
 }
 
 // checkGaps checks that a tool has a reason for saying that the bucket lacks something: damage, two
-// topics of one name, or a deletion that the checkpoint does not know yet.
+// topics of one name, a deletion that the checkpoint does not know yet, or one that a recovery has undone in part.
 func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 	for _, g := range gaps {
 		l.note("  > %v", g)
@@ -193,7 +194,8 @@ func (l *life) checkGaps(r *run, h *history, gaps []restore.Gap) {
 		namesakes := slices.DeleteFunc(slices.Clone(h.topics), func(t *topic) bool { return t.name != g.Topic })
 		inDoubt := g.Partition < 0 && len(namesakes) > 1
 		deleted := r.to.IsZero() && slices.ContainsFunc(namesakes, func(t *topic) bool { return t.deleted.After(r.checkpoints[0].at) })
-		if !r.damaged() && !inDoubt && !deleted && !lacksReplaced(g) {
+		unlent := strings.Contains(g.Reason, "lent them") && slices.ContainsFunc(namesakes, func(t *topic) bool { return t.halfDeleted })
+		if !r.damaged() && !inDoubt && !deleted && !unlent && !lacksReplaced(g) {
 			l.failf("%s: a gap in a bucket that has lost nothing: %v", r.what, g)
 		}
 	}

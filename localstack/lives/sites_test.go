@@ -48,7 +48,7 @@ func TestSites(t *testing.T) {
 
 func TestSitesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456, 11048, 11182, 12234, 12333, 16210, 16248, 16634} {
+	for _, seed := range []uint64{44, 7065, 7066, 9291, 9456, 11048, 11182, 12234, 12333, 14202, 16107, 16210, 16211, 16248, 16270, 16606, 16634} {
 		synctest.Test(t, func(t *testing.T) { withSites(newLife(t, seed, pages), noBug).run() })
 	}
 }
@@ -247,7 +247,9 @@ func (l *life) promotedBucket() *bucket {
 		l.must(err)
 		same := func(c *checkpoint) bool { return c.Number == cut.Number && c.Owner == cut.Owner }
 		if i := slices.IndexFunc(l.bucket.written, same); i >= 0 {
-			b.written = append(b.written, l.bucket.written[i])
+			c := *l.bucket.written[i]
+			c.copied = l.backup.owedAt[c.Number]
+			b.written = append(b.written, &c)
 		} else {
 			b.written = append(b.written, &checkpoint{Cut: cut, at: time.Now()})
 		}
@@ -419,9 +421,9 @@ func (l *life) promoteAsPlanned(owner string) {
 		return
 	}
 
-	// A round that was held for days has brought the checkpoint, and the next has found nothing to write. The
+	// A round that was held for long has brought the checkpoint, and the next has found nothing to write. The
 	// promotion refuses so old a copy, and tells the operator to run the copier.
-	if l.promotion(l.bucket.Store).Age() > time.Hour {
+	if l.promotion(l.bucket.Store).Age() > 10*time.Minute {
 		b.copier = nil
 		if !b.catchUp() {
 			return
