@@ -24,6 +24,8 @@ const fetchBytes = 4 << 20
 type cluster struct {
 	*kadm.Client
 	raw *kgo.Client
+	// flags lead another command to this cluster. Each has a space before it.
+	flags string
 	// probesDenied tells that the user may not ask whether the coordinators are at work.
 	probesDenied atomic.Bool
 	// probesGuessed tells that the user is not shown how many there are.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"thermocline/cmd/cli"
 	"thermocline/cmd/registry/client"
@@ -53,6 +54,7 @@ and share groups are not copied, and no topic, ACL or quota is ever deleted here
 type options struct {
 	choice
 	from, to                     cli.Cluster
+	toFlags                      string
 	once, verify, cutOver, force bool
 	acceptLoss, ask              bool
 	quiet                        time.Duration
@@ -75,6 +77,8 @@ func Command() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Quotas.demanded = cmd.Flags().Changed("quotas")
+			o.toFlags = targetFlags(cmd.PersistentFlags())
+
 			err := o.run(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
 			if err != nil && cmd.Context().Err() != nil {
 				return cli.Interrupted{Cause: errors.New("stopped before the end: run the same command again")}
@@ -134,6 +138,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		patience: patience, commitTime: commitTime,
 		say: voice{out: out, held: map[string]time.Time{}}, last: map[place]lastBatch{},
 	}
+	m.target.flags = o.toFlags
 	if o.Groups.text == "" {
 		m.say.line("warning: --groups is empty, so no group's offsets are copied or compared. Leave the flag out for all groups")
 	}
@@ -147,6 +152,11 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		defer from.Close()
 		defer to.Close()
 		m.schemas = newSchemas(from, to, o.subjects, &m.say, o.verify)
+
+		m.schemas.flags = o.toFlags
+		if o.registry.URLs != "" {
+			m.schemas.flags += " --registry=" + shellWords([]string{o.registry.URLs})
+		}
 	}
 	if o.force {
 		if o.Quotas.on {
@@ -175,6 +185,17 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return m.catchUp(ctx)
 	}
 	return m.follow(ctx)
+}
+
+// targetFlags repeats the flags that reach the target, for the commands that are printed. Without them
+// such a command goes to this machine's port 9092, which is often Kafka's. None of them holds a secret.
+func targetFlags(flags *pflag.FlagSet) (words string) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Changed {
+			words += fmt.Sprintf(" --%s=%s", f.Name, shellWords([]string{f.Value.String()}))
+		}
+	})
+	return words
 }
 
 // pattern is a flag's regular expression for whole names. The zero value matches none.

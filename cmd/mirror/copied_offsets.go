@@ -212,7 +212,7 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 // from one that has moved here, has not read since, and was cleaned up in the source.
 func (s *survey) checkStale(groups []group) {
 	// Deleting the whole group would take its offsets in topics that have moved before.
-	const text = "its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group delete-offsets %s --topic %s:%d), " +
+	const text = "its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group %s), " +
 		"or if it has moved or is new, leave it out (--groups) or add --accept-loss"
 
 	for _, g := range groups {
@@ -222,7 +222,8 @@ func (s *survey) checkStale(groups []group) {
 		}
 
 		for _, p := range g.stale {
-			s.add(stuck(fmt.Sprintf(text, shellWords([]string{g.name}), p.to.topic, p.to.partition)), "group %q in %v", g.name, p)
+			command := s.groupCommand(g.name, kadm.Offset{Topic: p.to.topic, Partition: p.to.partition, At: noOffset})
+			s.add(stuck(fmt.Sprintf(text, command)), "group %q in %v", g.name, p)
 		}
 	}
 }
@@ -241,7 +242,7 @@ func (s *survey) checkAhead(groups []group) {
 	for _, g := range groups {
 		for _, p := range g.positions {
 			if g.mayMiss(&p) {
-				command := groupCommand(g.name, kadm.Offset{Topic: p.pair.to.topic, Partition: p.pair.to.partition, At: noOffset})
+				command := s.groupCommand(g.name, kadm.Offset{Topic: p.pair.to.topic, Partition: p.pair.to.partition, At: noOffset})
 				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, command)), "group %q in %v", g.name, p.pair)
 			}
 		}
@@ -329,7 +330,7 @@ func (n *notes) forgetCopies(ctx context.Context, topics []string) {
 
 	listed, err := n.target.ListGroups(ctx)
 	if err != nil {
-		n.say.line(warning, err, copiesPrefix+"NAME")
+		n.say.line(warning, err, copiesPrefix+"NAME"+n.target.flags)
 		return
 	}
 	holders := slices.DeleteFunc(listed.Groups(), func(name string) bool { return !strings.HasPrefix(name, copiesPrefix) })
@@ -341,7 +342,7 @@ func (n *notes) forgetCopies(ctx context.Context, topics []string) {
 	}
 
 	if left := slices.Sorted(maps.Keys(failed)); len(left) > 0 {
-		n.say.line(warning, failed[left[0]], shellWords(left))
+		n.say.line(warning, failed[left[0]], shellWords(left)+n.target.flags)
 	}
 }
 

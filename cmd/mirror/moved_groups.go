@@ -122,7 +122,7 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 
 		for _, theirs := range g.onlyInSource() {
 			if wanted, known := pairs.translate(theirs); known && wanted.At != noOffset {
-				g.refuse(s, theirs, "has committed its first offset in the source since", groupCommand(g.name, wanted))
+				g.refuse(s, theirs, "has committed its first offset in the source since", s.groupCommand(g.name, wanted))
 			}
 		}
 	}
@@ -145,7 +145,7 @@ func (m *mirror) movedEarlier(ctx context.Context, leftOut []*topic) []*topic {
 // nameUncopiedOffsets warns of the groups that may have been left out when some topics were cut over.
 // It does not refuse: without notes, such a group looks like one that has moved.
 func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, topics []*topic) {
-	aside := &survey{}
+	aside := &survey{toFlags: m.target.flags}
 	pairs := m.measureRead(ctx, aside, topics, groups)
 	for _, err := range aside.first() {
 		m.say.once("warning: the groups' offsets are not compared in %v", err)
@@ -155,7 +155,7 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 		commands := map[string]string{}
 		for _, theirs := range g.from.Sorted() {
 			if wanted, known := pairs.translate(theirs.Offset); known && g.mayLack(theirs.Offset, wanted, pairs) {
-				commands[theirs.Topic] += "\n  thermocline group " + groupCommand(g.name, wanted)
+				commands[theirs.Topic] += "\n  thermocline group " + aside.groupCommand(g.name, wanted)
 			}
 		}
 
@@ -247,7 +247,7 @@ func (g *movedGroup) checkChanged(s *survey, pairs movedPairs, offsets []kadm.Of
 		}
 
 		noted, hasNote := g.copies.Lookup(ours.Topic, ours.Partition)
-		command := groupCommand(g.name, wanted)
+		command := s.groupCommand(g.name, wanted)
 
 		switch {
 		case isCopy(ours.Offset, g.copies):
@@ -266,7 +266,7 @@ func (g *movedGroup) checkDeleted(s *survey, offsets []kadm.OffsetResponse) {
 
 	for _, ours := range offsets {
 		if _, kept := g.from.Lookup(ours.Topic, ours.Partition); !kept {
-			command := groupCommand(g.name, kadm.Offset{Topic: ours.Topic, Partition: ours.Partition, At: noOffset})
+			command := s.groupCommand(g.name, kadm.Offset{Topic: ours.Topic, Partition: ours.Partition, At: noOffset})
 			g.refuse(s, ours.Offset, "has lost its offset in the source since, where it would begin anew", command)
 		}
 	}
@@ -285,12 +285,12 @@ func (g *movedGroup) onlyInSource() (offsets []kadm.Offset) {
 	return offsets
 }
 
-// groupCommand returns the arguments of `thermocline group` that give a group an offset, or noOffset.
-func groupCommand(group string, to kadm.Offset) string {
+// groupCommand returns the arguments of `thermocline group` that give a group an offset in the target, or noOffset.
+func (s *survey) groupCommand(group string, to kadm.Offset) string {
 	if to.At == noOffset {
-		return fmt.Sprintf("delete-offsets %s --topic %s:%d", shellWords([]string{group}), to.Topic, to.Partition)
+		return fmt.Sprintf("delete-offsets %s --topic %s:%d%s", shellWords([]string{group}), to.Topic, to.Partition, s.toFlags)
 	}
-	return fmt.Sprintf("reset-offsets %s --topic %s:%d --to-offset %d", shellWords([]string{group}), to.Topic, to.Partition, to.At)
+	return fmt.Sprintf("reset-offsets %s --topic %s:%d --to-offset %d%s", shellWords([]string{group}), to.Topic, to.Partition, to.At, s.toFlags)
 }
 
 // refuse notes what the group has done in a partition, and the command that does the same here.

@@ -65,8 +65,8 @@ func (s *schemas) checkPurged(ctx context.Context, list *troubles, inSource map[
 
 	for _, subject := range slices.Sorted(maps.Keys(liveHere)) {
 		if !shared[subject] { // The target may have subjects of its own.
-			s.tell("warning: only the target has subject %s: if the source has deleted it permanently, run %s`thermocline schema delete %s` here",
-				subject, s.unlockAdvice(ctx, subject), shellWords([]string{subject}))
+			s.tell("warning: only the target has subject %s: if the source has deleted it permanently, run %s`thermocline schema delete %s%s` here",
+				subject, s.unlockAdvice(ctx, subject), shellWords([]string{subject}), s.flags)
 			continue
 		}
 
@@ -108,9 +108,9 @@ func (s *schemas) purgeAdvice(ctx context.Context, at schema.Place, softDeleted 
 	first := s.unlockAdvice(ctx, at.Subject)
 	command := fmt.Sprintf("thermocline schema delete %s --version %d", shellWords([]string{at.Subject}), at.Version)
 	if softDeleted {
-		return fmt.Sprintf("run %s`%s --permanent` here", first, command)
+		return fmt.Sprintf("run %s`%s --permanent%s` here", first, command, s.flags)
 	}
-	return fmt.Sprintf("run %s`%s` here, and then again with --permanent", first, command)
+	return fmt.Sprintf("run %s`%s%s` here, and then again with --permanent", first, command, s.flags)
 }
 
 // unlockAdvice names what must come before a deletion, if anything. The next run copies the source's mode again.
@@ -122,5 +122,5 @@ func (s *schemas) unlockAdvice(ctx context.Context, subject string) string {
 	if !locks(ours) && !locks(s.wanted[subject].mode) {
 		return ""
 	}
-	return fmt.Sprintf("`thermocline schema config %s --mode IMPORT` and ", shellWords([]string{subject}))
+	return fmt.Sprintf("`thermocline schema config %s --mode IMPORT%s` and ", shellWords([]string{subject}), s.flags)
 }

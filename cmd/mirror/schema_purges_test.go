@@ -53,7 +53,9 @@ func TestTheAdviceForAReadOnlySubjectWorks(t *testing.T) {
 	m.source.expect("DELETE /mode/a", "")
 	m.source.purge("/subjects/a/versions/2")
 	m.source.expect(`PUT /mode/a {"mode":"READONLY"}`, "")
-	m.expect(m.start(false), "`thermocline schema config 'a' --mode IMPORT` and `thermocline schema delete 'a' --version 2`")
+	run := m.start(false)
+	run.flags = " --registry='here'"
+	m.expect(run, "`thermocline schema config 'a' --mode IMPORT --registry='here'` and `thermocline schema delete 'a' --version 2 --registry='here'`")
 
 	m.target.expect(`PUT /mode/a?force=true {"mode":"IMPORT"}`, "")
 	m.target.purge("/subjects/a/versions/2")

@@ -24,6 +24,8 @@ const subjectsAtOnce = 8
 // schemas copies a registry with its ids and versions. The target's stays in the mode IMPORT until the
 // cut-over, so that it gives out no id that the source may give out too.
 type schemas struct {
+	// flags lead a printed command to the target.
+	flags string
 	source, target *client.Client
 	subjects       subjectChoice
 	say            *voice
@@ -406,7 +408,7 @@ func (s *schemas) setMode(ctx context.Context, mode schema.Mode) error {
 // release lets the target take new schemas, unless topics may be left whose producers register theirs in the source.
 func (s *schemas) release(ctx context.Context, allTopics bool) error {
 	if !allTopics {
-		s.say.line("the schema registry takes no new schemas yet: after the last topic, run `thermocline schema config --mode READWRITE`")
+		s.say.line("the schema registry takes no new schemas yet: after the last topic, run `thermocline schema config --mode READWRITE%s`", s.flags)
 		return nil
 	}
 	return s.setMode(ctx, schema.ReadWrite)

@@ -29,6 +29,8 @@ type survey struct {
 	inTarget []string
 	// sourceID names the source's cluster.
 	sourceID string
+	// toFlags lead a printed command to the target.
+	toFlags string
 	// fromCoordinators and toCoordinators count the partitions of __consumer_offsets that each cluster shows.
 	fromCoordinators, toCoordinators int
 	// fromBrokers and toBrokers are those that each cluster lists as alive.
@@ -104,7 +106,7 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 		s.checkCoordinators(from.Topics)
 	}
 
-	s.sourceID = from.Cluster
+	s.sourceID, s.toFlags = from.Cluster, m.target.flags
 	s.fromBrokers, s.toBrokers = from.Brokers.NodeIDs(), to.Brokers.NodeIDs()
 	s.toStopped = stoppedBrokers(to)
 	s.fromCoordinators = len(from.Topics[metadata.OffsetsTopic].Partitions)

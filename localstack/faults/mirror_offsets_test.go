@@ -47,7 +47,7 @@ func TestCutOverChecksAGroupWhoseMembersHereReadAnotherTopic(t *testing.T) {
 
 	deleted, err := m.source.DeleteOffsets(m.ctx, "both", kadm.TopicsSet{"orders": {0: {}}})
 	must(t, errors.Join(err, deleted.Error()))
-	m.refuses("where it would begin anew: delete it in the target too (thermocline group delete-offsets 'both' --topic orders:0)")
+	m.refuses("where it would begin anew: delete it in the target too (thermocline group delete-offsets 'both' --topic orders:0 --bootstrap-server='" + strings.Join(m.to, ",") + "')")
 
 	m.commit(m.source, "both", 10)
 	m.refuses(`group "both" in orders/0: it was set back from offset 50 to 10 in the source`)

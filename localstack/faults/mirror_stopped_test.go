@@ -35,11 +35,13 @@ func TestCutOverNamesAGroupThatWentOnInTheSourceAfterAStoppedOne(t *testing.T) {
 	m.succeeds("--verify --groups=moved|idle", "equal")
 
 	for group, at := range map[string]string{"back": "10", "forth": "90"} {
-		m.refuses("thermocline group reset-offsets '" + group + "' --topic first:0 --to-offset " + at)
+		printed := "group reset-offsets '" + group + "' --topic first:0 --to-offset " + at + " --bootstrap-server='" + strings.Join(m.to, ",") + "'"
+		m.refuses("`thermocline " + printed + "`")
 
-		_, err := faults.CLI(m.ctx, binary, "group", "reset-offsets", group, "--topic", "first:0", "--to-offset", at, "-b", m.to[0])
+		_, err := faults.CLI(m.ctx, binary, strings.Fields(strings.ReplaceAll(printed, "'", ""))...)
 		must(t, err)
 	}
+	m.succeeds("--verify --groups=", "--groups is empty")
 	m.succeeds("--cut-over --quiet-for=0", "1 topic cut over")
 }
 
@@ -66,7 +68,7 @@ func TestCutOverNamesAGroupThatBeganOrWasDeletedAfterAStoppedOne(t *testing.T) {
 	m.succeeds("--verify --groups=moved|anew-here", "equal")
 
 	for _, remedy := range []string{"reset-offsets 'begun' --topic first:0 --to-offset 0", "delete-offsets 'deleted' --topic first:0"} {
-		m.refuses("`thermocline group " + remedy + "`")
+		m.refuses("`thermocline group " + remedy + " --bootstrap-server=")
 
 		words := strings.Fields("group " + strings.ReplaceAll(remedy, "'", ""))
 		_, err := faults.CLI(m.ctx, binary, append(words, "-b", m.to[0])...)
