@@ -19,6 +19,9 @@ var ErrInvalidTopic = errors.New("metadata: invalid topic name")
 // its partitions, led by the slots' coordinators, are empty.
 const OffsetsTopic = "__consumer_offsets"
 
+// MirrorNotesPrefix begins the names of the groups in which `thermocline mirror` notes the offsets that it has copied.
+const MirrorNotesPrefix = "__thermocline_mirror."
+
 // reservedTopics are Kafka's internal topics. Clients know the names; their
 // content lives in shard state here, so that nobody may create or write them.
 var reservedTopics = map[string]bool{

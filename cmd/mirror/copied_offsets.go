@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/cmd/cli"
+	"thermocline/metadata"
 )
 
 // A group may be further ahead in the target for two reasons. It has moved there and read on, or it was set
@@ -24,7 +25,7 @@ import (
 // user without rights on them. It is left as it is, and the cut-over refuses unless the group is known to have moved.
 
 // copiesPrefix begins the name of that second group.
-const copiesPrefix = "__thermocline_mirror."
+const copiesPrefix = metadata.MirrorNotesPrefix
 
 // groupNameMax is the target's limit in bytes.
 const groupNameMax = 2000

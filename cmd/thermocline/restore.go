@@ -19,6 +19,7 @@ import (
 	"thermocline/cmd/times"
 	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/storeurl"
@@ -287,6 +288,8 @@ type returning struct {
 
 	// counted heads the column that says how long each partition is, unless that is RECORDS.
 	counted string
+	// hasMirrors tells that some topics keep their source's offsets.
+	hasMirrors bool
 }
 
 // report has the plan skip offsets if that was asked for, and describes it.
@@ -311,7 +314,7 @@ func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *re
 	return &returning{
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
 		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
-		Seconds: time.Since(began).Seconds(),
+		Seconds: time.Since(began).Seconds(), hasMirrors: slices.ContainsFunc(plan.Topics, (*metadata.Topic).Mirrored),
 	}
 }
 
@@ -332,7 +335,11 @@ func (r *returning) table(out io.Writer, all bool) error {
 		r.times(out)
 	}
 	if r.Skipped > 0 {
-		cli.Field(out, "offsets", fmt.Sprintf("each partition skips %d", r.Skipped))
+		skips := fmt.Sprintf("each partition skips %d", r.Skipped)
+		if r.hasMirrors {
+			skips += ", except those of mirrors"
+		}
+		cli.Field(out, "offsets", skips)
 	}
 	return r.partitions(out, all)
 }

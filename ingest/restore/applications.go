@@ -155,11 +155,12 @@ func groupsActiveAfter(p *Plan, unixMilli int64) []string {
 	return slices.Sorted(maps.Keys(active))
 }
 
-// eachOffset calls fn with all that groups have committed, and when.
+// eachOffset calls fn with all that applications' groups have committed, and when.
 func eachOffset(p *Plan, fn func(c group.Position, committedUnixMilli int64)) {
 	read := func(_ uint32, records iter.Seq2[string, []byte]) []partition.CoordinatorRecord {
 		for key, value := range records {
-			if offset, isOffset := group.ReadPosition(key, value); isOffset {
+			offset, isOffset := group.ReadPosition(key, value)
+			if isOffset && !strings.HasPrefix(offset.Group, metadata.MirrorNotesPrefix) {
 				fn(offset, group.CommitTime(value))
 			}
 		}

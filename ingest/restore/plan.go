@@ -225,6 +225,9 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 		return nil, err
 	}
 	p.cutBack()
+	if p.notClosed != nil {
+		DropStaleMirrorNotes(p.states())
+	}
 	if err := p.signs(ctx, &o); err != nil {
 		return p, err
 	}
@@ -236,6 +239,7 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if p.notClosed != nil && !o.rehearsal {
 		warnOfLateCommits(p, &o)
 		warnOfCachedSchemaIDs(p, &o)
+		warnOfMirrors(p, &o)
 	}
 	return p, nil
 }

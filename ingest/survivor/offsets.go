@@ -22,6 +22,8 @@ func (p *Plan) lowerOffsets() {
 	for _, o := range restore.CutBack(states, p.ends()) {
 		p.o.Say("group %s resumes at offset %d of %s/%d: it had committed %d, which is lost", o.Group, o.To, o.Topic, o.Partition, o.From)
 	}
+
+	restore.DropStaleMirrorNotes(states)
 }
 
 // dismissConsumers has running consumers go back to their groups' offsets. That includes the shards with a proof,
