@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -35,8 +36,8 @@ func (r *read) hasFormerCommit() bool {
 }
 
 // overruleCommits puts an abort marker in the place of each commit marker whose transaction the source calls aborted.
-func (r *read) overruleCommits(aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction) {
-	for _, transaction := range aborted {
+func (r *read) overruleCommits() {
+	for _, transaction := range r.aborted {
 		at := slices.IndexFunc(r.batches, func(b batch.Batch) bool {
 			return b.IsControl() && b.ProducerID() == transaction.ProducerID && b.BaseOffset() >= transaction.FirstOffset
 		})
@@ -56,30 +57,36 @@ func asAbort(commit batch.Batch) batch.Batch {
 	return abortMarkerAt(producer, commit.BaseOffset(), commit.LeaderEpoch(), commit.MaxTimestamp())
 }
 
-// passAbandoned has only those transactions count as open that the source has open too. It notes the copies that have others.
-func (m *mirror) passAbandoned(ctx context.Context, pairs []*pair) {
-	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p *pair) bool { return !p.open || !p.from.wasRestored() })
+// findOpen has those transactions count as open that are so in the source. A restore of either cluster makes the two disagree.
+func (p *pair) findOpen(ctx context.Context, target *cluster) error {
+	p.open = p.stable < p.to.end
 
-	var topics []string
-	for _, p := range pairs {
-		topics = append(topics, p.from.topic)
-	}
-	if len(topics) == 0 {
-		return
-	}
-
-	stable, _ := m.source.ListCommittedOffsets(ctx, slices.Compact(topics)...) // Without a response a transaction stays open.
-	for _, p := range pairs {
-		there, listed := stable.Lookup(p.from.topic, p.from.partition)
-		if !listed || there.Err != nil {
-			continue
-		}
-
+	switch {
+	case p.stableInSource < min(p.stable, p.to.end):
+		p.stable, p.open = p.stableInSource, true
+		return p.checkNotAbortedHere(ctx, target)
+	case p.open && p.from.wasRestored():
 		// This holds for a copy that is behind too, as it always is while producers run.
-		p.stable = max(p.stable, min(there.Offset, p.to.end))
-		p.abandoned = p.to.end == p.from.end && there.Offset == p.from.end
+		p.stable = max(p.stable, min(p.stableInSource, p.to.end))
+		p.abandoned = p.to.end == p.from.end && p.stableInSource == p.from.end
 		p.open = !p.abandoned
 	}
+	return nil
+}
+
+// checkNotAbortedHere fails if the source's first open transaction counts as aborted in the copy.
+// The target takes no further batch then, but a quiet partition has none to show that.
+func (p *pair) checkNotAbortedHere(ctx context.Context, target *cluster) error {
+	first := &read{log: &p.to, offset: max(p.stableInSource, p.to.start), lastEpoch: -1, firstOnly: true}
+	target.fetchAt(ctx, readCommitted, []*read{first})
+
+	isOpenThere := func(t kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
+		return t.FirstOffset == p.stableInSource
+	}
+	if slices.ContainsFunc(first.aborted, isOpenThere) {
+		return stuck(fmt.Sprintf("the transaction that begins at offset %d is open in the source, and aborted here, as after a restore of the target: %s", p.stableInSource, startAnew))
+	}
+	return first.err
 }
 
 // abortAbandoned comes just before the topics open. Until then their logs have no free offset for a marker.

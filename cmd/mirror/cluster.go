@@ -59,6 +59,7 @@ type read struct {
 	firstOnly bool
 
 	batches []batch.Batch // that end at offset or later
+	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	hw      int64
 	err     error
 }
@@ -122,7 +123,8 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 			for _, r := range byNumber[t.Partitions[i].Partition] {
 				if r.is(t.Topic, t.TopicID) {
 					r.err = r.take(&t.Partitions[i])
-					r.overruleCommits(t.Partitions[i].AbortedTransactions)
+					r.aborted = t.Partitions[i].AbortedTransactions
+					r.overruleCommits()
 				}
 			}
 		}

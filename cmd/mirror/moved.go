@@ -5,17 +5,24 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
+	"thermocline/metadata/settings"
 	"thermocline/wal/batch"
 )
 
-// movedPair is a partition that has been cut over. to.end is where the target's own records begin.
+// movedPair is a partition that has been cut over. to.end is the first that is left of the target's own records.
 type movedPair struct {
 	from, to        log
 	lastCopiedEpoch int32
+	// absent tells that the source has got the partition since.
+	absent bool
+	// unproven tells that only its timestamp speaks for the source's last batch having been copied.
+	unproven bool
 }
 
 // checkMoved notes what the source has got for topics that are open here, as after a cut-over that was stopped midway.
@@ -23,15 +30,14 @@ func (m *mirror) checkMoved(ctx context.Context, s *survey) {
 	var readers errgroup.Group
 	readers.SetLimit(stepsAtOnce)
 
+	var checked []*movedPair
 	for some := range slices.Chunk(s.moved, namesAtOnce) {
 		for _, p := range m.measureMoved(ctx, s, some) {
 			if p.from.start >= p.from.end {
 				continue
 			}
-			if p.to.start >= max(p.from.end, p.to.end) {
-				m.say.once("warning: %s was cut over before, and no copied record is left to compare with: see that nobody writes to it in the source", p.from.topic)
-			}
 
+			checked = append(checked, p)
 			readers.Go(func() error {
 				s.add(p.check(ctx, m.source, m.target), "%s/%d", p.from.topic, p.from.partition)
 				return nil
@@ -39,6 +45,17 @@ func (m *mirror) checkMoved(ctx context.Context, s *survey) {
 		}
 	}
 	_ = readers.Wait() // The survey has their errors.
+
+	for _, p := range checked {
+		if p.unproven {
+			m.say.once("warning: %s was cut over before, and no copied record is left to compare with where it ends in the source: see that nobody has written to it there since", p.from.topic)
+		}
+	}
+	for _, t := range s.moved {
+		if there, here := len(t.from.Partitions), len(t.to.Partitions); there > here {
+			m.say.once("warning: %s was cut over before, and has %d partitions in the source now, and %d here", t.name, there, here)
+		}
+	}
 }
 
 func (m *mirror) measureMoved(ctx context.Context, s *survey, topics []*topic) (pairs []*movedPair) {
@@ -67,7 +84,7 @@ func (m *mirror) measureMoved(ctx context.Context, s *survey, topics []*topic) (
 				continue
 			}
 
-			p := &movedPair{logOf(&t.from, n), logOf(&t.to, n), t.toConfig.lastCopiedEpoch()}
+			p := &movedPair{from: logOf(&t.from, n), to: logOf(&t.to, n), lastCopiedEpoch: t.toConfig.lastCopiedEpoch(), absent: !listed}
 			p.from.start, p.from.end = starts[t.name][n].Offset, end.Offset
 			p.to.start, p.to.end = kept[t.name][n].Offset, here.EndOffset
 			pairs = append(pairs, p)
@@ -99,7 +116,66 @@ func (p *movedPair) check(ctx context.Context, source, target *cluster) error {
 		return stuck(fmt.Sprintf("it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, %s. Else %s",
 			max(p.to.end, p.from.start), p.from.end-1, startAnew, remedy))
 	}
+
+	switch late, err := p.endsLate(ctx, source, target); {
+	case err != nil:
+		return fmt.Errorf("it was cut over before, and cannot be compared (--exclude leaves it out): %w", err)
+	case late:
+		return stuck(fmt.Sprintf("it was cut over before, and only the source has offset %d, which is dated after the cut-over. "+
+			"Find the records that were written there since, %s", p.from.end-1, remedy))
+	}
 	return nil
+}
+
+// endsLate tells that the source's last batch is not here, and is dated after the cut-over.
+//
+// Offsets alone do not show it. Say the copy ends at 100, and compaction or retention has removed this cluster's
+// own records 100 to 198. The copy then seems to end at 199, and the source's new offsets 100 to 106 pass for copied ones.
+func (p *movedPair) endsLate(ctx context.Context, source, target *cluster) (bool, error) {
+	if p.from.end > p.to.start {
+		if ours, err := target.lastBefore(ctx, &p.to, p.from.end); ours != nil || err != nil {
+			return false, err
+		}
+	}
+
+	theirs, err := source.lastBefore(ctx, &p.from, p.from.end)
+	if err != nil {
+		return false, err
+	}
+	ended, err := target.cutOverAt(ctx, p.to.topic)
+	if err != nil {
+		return false, err
+	}
+
+	late := theirs != nil && ended > 0 && theirs.MaxTimestamp() > ended
+	p.unproven = !late
+	return late, nil
+}
+
+// lastBefore returns the batch that has the offset before end, or nil if compaction has removed it.
+func (c *cluster) lastBefore(ctx context.Context, l *log, end int64) (batch.Batch, error) {
+	at := cursor{c, read{log: l, offset: end - 1, firstOnly: true}, end}
+	return at.find(ctx, func(b batch.Batch) bool { return !b.IsGap() })
+}
+
+// cutOverAt returns when a topic was opened, in Unix ms. It is 0 if brokers of 0.3.0 have done that.
+func (c *cluster) cutOverAt(ctx context.Context, topic string) (int64, error) {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{settings.MirrorEnded}},
+	}
+	resp, err := req.RequestWith(ctx, c.raw)
+	if err != nil {
+		return 0, err
+	}
+
+	for _, r := range resp.Resources {
+		if len(r.Configs) == 1 && r.Configs[0].Value != nil {
+			return strconv.ParseInt(*r.Configs[0].Value, 10, 64)
+		}
+		err = refusedWith(r.ErrorCode, r.ErrorMessage)
+	}
+	return 0, err
 }
 
 // isMadeAnew tells that the source's log ends before a record that was copied, or has another one where the copy ends.

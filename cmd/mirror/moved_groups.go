@@ -34,6 +34,8 @@ const noOffset = -1
 // Beyond the copied records, the same offset names different records in the two clusters.
 func (pairs movedPairs) translate(theirs kadm.Offset) (ours kadm.Offset, known bool) {
 	p, known := pairs[theirs.Topic][theirs.Partition]
+	known = known && !p.absent
+
 	switch ours = theirs; {
 	case !known:
 	case theirs.At > p.from.end:
@@ -42,6 +44,17 @@ func (pairs movedPairs) translate(theirs kadm.Offset) (ours kadm.Offset, known b
 		ours.At = max(min(theirs.At, p.to.end), p.to.start)
 	}
 	return ours, known
+}
+
+// expired says which records a group has yet to read in the source, although they are deleted here. It is empty if there are none.
+func (pairs movedPairs) expired(theirs kadm.Offset) string {
+	p := pairs[theirs.Topic][theirs.Partition]
+	first, end := max(theirs.At, p.from.start), min(p.to.start, p.from.end)
+	if first >= end {
+		return ""
+	}
+	return fmt.Sprintf("has yet to read the offsets %d to %d of %s/%d, which are deleted here: unless it reads them in the source first, it misses them",
+		first, end-1, theirs.Topic, theirs.Partition)
 }
 
 // measureRead measures those of some topics in which a group has offsets in the source.
@@ -119,6 +132,7 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 		own := slices.DeleteFunc(g.to.Sorted(), func(ours kadm.OffsetResponse) bool { return !stopped[ours.Topic] })
 		g.checkChanged(s, pairs, own)
 		g.checkDeleted(s, own)
+		m.nameExpired(&g, pairs)
 
 		for _, theirs := range g.onlyInSource() {
 			if wanted, known := pairs.translate(theirs); known && wanted.At != noOffset {
@@ -152,9 +166,12 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 	}
 
 	for _, g := range groups {
+		m.nameExpired(&g, pairs)
+
 		commands := map[string]string{}
 		for _, theirs := range g.from.Sorted() {
-			if wanted, known := pairs.translate(theirs.Offset); known && g.mayLack(theirs.Offset, wanted, pairs) {
+			wanted, known := pairs.translate(theirs.Offset)
+			if known && g.mayLack(theirs.Offset, wanted, pairs) {
 				commands[theirs.Topic] += "\n  thermocline group " + aside.groupCommand(g.name, wanted)
 			}
 		}
@@ -162,6 +179,23 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 		for _, topic := range slices.Sorted(maps.Keys(commands)) {
 			m.say.once("warning: %s was cut over before, and group %q has offsets in it that only the source has. "+
 				"If it is to move, and has not read that topic here yet, run this once its consumers have stopped there:%s", topic, g.name, commands[topic])
+		}
+	}
+}
+
+// nameExpired warns of what retention here has deleted before a group that is still in the source could read it.
+// No offset brings those records back, so the warning stays after any command that was printed.
+func (m *mirror) nameExpired(g *movedGroup, pairs movedPairs) {
+	for _, theirs := range g.from.Sorted() {
+		wanted, known := pairs.translate(theirs.Offset)
+		if !known {
+			continue
+		}
+
+		ours, _ := g.to.Lookup(theirs.Topic, theirs.Partition)
+		hasReadOn := ours.At > wanted.At && !isCopy(ours.Offset, g.copies) && !g.mayLack(theirs.Offset, wanted, pairs)
+		if missed := pairs.expired(theirs.Offset); missed != "" && !hasReadOn {
+			m.say.once("warning: unless it has moved, group %q %s", g.name, missed)
 		}
 	}
 }

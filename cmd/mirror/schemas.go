@@ -25,7 +25,7 @@ const subjectsAtOnce = 8
 // cut-over, so that it gives out no id that the source may give out too.
 type schemas struct {
 	// flags lead a printed command to the target.
-	flags string
+	flags          string
 	source, target *client.Client
 	subjects       subjectChoice
 	say            *voice

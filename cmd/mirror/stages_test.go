@@ -34,8 +34,8 @@ func trim(t *testing.T, in *cluster, topic string, before int64) {
 
 var printedCommand = regexp.MustCompile("thermocline group ([^`)\n]*)")
 
-// adviceFor returns the commands that the checks of a cut-over print, in refusals and warnings.
-func (s *sweep) adviceFor(groups, topics string) string {
+// checksFor returns what the checks of a cut-over print, and whether they refuse.
+func (s *sweep) checksFor(groups, topics string) (said string, refused bool) {
 	var out strings.Builder
 	m := s.mirror(topics)
 	m.say.out = &out
@@ -47,9 +47,15 @@ func (s *sweep) adviceFor(groups, topics string) string {
 	for _, err := range r.list {
 		m.say.line("%v", err)
 	}
+	return out.String(), len(r.list) > 0
+}
+
+// adviceFor returns the commands in that, from refusals and warnings.
+func (s *sweep) adviceFor(groups, topics string) string {
+	said, _ := s.checksFor(groups, topics)
 
 	var commands []string
-	for _, found := range printedCommand.FindAllStringSubmatch(out.String(), -1) {
+	for _, found := range printedCommand.FindAllStringSubmatch(said, -1) {
 		commands = append(commands, found[1])
 	}
 	return strings.Join(commands, "; ")

@@ -70,6 +70,8 @@ type pair struct {
 	abandoned bool
 	// stable is where the first such transaction began, or where the copy ended.
 	stable int64
+	// stableInSource is the source's last stable offset, which is asked for after all else.
+	stableInSource int64
 	// grew: something has been copied since.
 	grew bool
 	last lastBatch
@@ -143,7 +145,6 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	for some := range slices.Chunk(s.mirrors, namesAtOnce) {
 		m.measure(ctx, s, some)
 	}
-	m.passAbandoned(ctx, s.pairs)
 	if len(present)+len(s.missing) == 0 {
 		return stuck("the source shows no topic that is chosen: see --topics, and whether its user may describe them")
 	}
@@ -195,7 +196,8 @@ func (m *mirror) sort(ctx context.Context, s *survey, topics []*topic) error {
 // it is never found ahead of the source because another mirror is at work.
 func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 	listings := [...]func(context.Context, ...string) (kadm.ListedOffsets, error){
-		m.target.ListStartOffsets, m.target.ListEndOffsets, m.target.ListCommittedOffsets, m.source.ListStartOffsets, m.source.ListEndOffsets,
+		m.target.ListStartOffsets, m.target.ListEndOffsets, m.target.ListCommittedOffsets,
+		m.source.ListStartOffsets, m.source.ListEndOffsets, m.source.ListCommittedOffsets,
 	}
 	var lists [len(listings)]kadm.ListedOffsets
 	var failed [len(listings)]error
@@ -211,16 +213,17 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 			p.lastCopiedEpoch = t.toConfig.lastCopiedEpoch()
 
 			var err error
-			for i, into := range []*int64{&p.to.start, &p.to.end, &p.stable, &p.from.start, &p.from.end} {
+			for i, into := range []*int64{&p.to.start, &p.to.end, &p.stable, &p.from.start, &p.from.end, &p.stableInSource} {
 				listed, ok := lists[i].Lookup(t.name, n)
 				if !ok {
 					listed.Err = cmp.Or(failed[i], errUnanswered)
 				}
 				*into, err = listed.Offset, cmp.Or(err, listed.Err)
 			}
-			if p.open = p.stable < p.to.end; !s.add(err, "%v", p) && !s.add(p.check(ctx, m.target), "%v", p) {
-				s.pairs = append(s.pairs, p)
+			if s.add(err, "%v", p) || s.add(p.check(ctx, m.target), "%v", p) || s.add(p.findOpen(ctx, m.target), "%v", p) {
+				continue
 			}
+			s.pairs = append(s.pairs, p)
 		}
 	}
 }
