@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -148,12 +151,12 @@ func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64)
 		case closedFor != wanted:
 			err = s.closeShard(ctx, r)
 		case closedFor != 0 && closedFor != uploaded:
-			if err = s.uploadShard(ctx, r, term); err == nil {
+			if err = s.uploadWhileClosed(ctx, r, term, closedFor); err == nil {
 				uploaded = closedFor
 			}
 		}
 
-		if err != nil && ctx.Err() == nil {
+		if err != nil && ctx.Err() == nil && !errors.Is(err, errRequestEnded) {
 			r.Log.Warn("handing a shard over to the second site failed; will retry", "error", err)
 			pause = handOverAgain
 		}
@@ -178,6 +181,32 @@ func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
 	_, err = r.Do(ctx, shard.ClassSystem, &partition.Close{Token: h.ClosesFor()})
 	r.RenewHint()
 	return err
+}
+
+// errRequestEnded means that the store no longer has the request for which a shard has closed.
+var errRequestEnded = errors.New("the request to close has ended")
+
+// uploadWhileClosed is uploadShard for as long as the store asks for that. A backlog can take minutes, and a
+// shard whose promotion has timed out must not stay closed for those.
+func (s *storage) uploadWhileClosed(ctx context.Context, r *replica.Replica, term, token uint64) error {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	watcher.Go(func() {
+		for sleep.For(ctx, handOverEvery) {
+			if s.fence().Stored().ClosesFor() != token {
+				cancel(errRequestEnded)
+			}
+		}
+	})
+
+	if err := s.uploadShard(ctx, r, term); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
 }
 
 // uploadShard uploads all records of a closed shard, and then its snapshot.
