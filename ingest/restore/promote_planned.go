@@ -21,7 +21,7 @@ const (
 	staleCopy = 10 * time.Minute
 	// closedPoll is the pause between two looks for a new checkpoint of the old site.
 	closedPoll = 250 * time.Millisecond
-	// hearsWithin is how long the old site may take to close its first shard.
+	// hearsWithin is how long the request to close may take to reach the old site's store.
 	hearsWithin = 40 * time.Second
 	// lastLookWithin is how long a look for the closed shards may go on once the time is up.
 	lastLookWithin = 3 * time.Second
@@ -285,7 +285,7 @@ func (p *Promotion) neitherStoreCloses(ctx context.Context) bool {
 func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.Duration) (checkpoint uint64, _ error) {
 	began := time.Now()
 	var seen uint64
-	var heard bool
+	heard := p.OldFenced
 	why := errors.New("it has written no checkpoint")
 
 	for sleep.For(ctx, closedPoll) {
@@ -297,8 +297,15 @@ func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.D
 		} else if newest != nil && newest.Number != seen {
 			plan, err := Read(ctx, Options{Store: p.Old}, 0)
 			if why = err; err == nil {
-				seen, why, heard = newest.Number, checkClosed(plan, token), closedShards(plan, token) > 0
+				seen, why = newest.Number, checkClosed(plan, token)
+				heard = heard || closedShards(plan, token) > 0
 			}
+		}
+
+		// No snapshot shows a shard as closed before its uploads have ended. But brokers that find the request in the copy pass it on at once.
+		if !heard {
+			h, err := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner)
+			heard = err == nil && h.ClosesFor() == token
 		}
 
 		switch {
@@ -308,7 +315,8 @@ func (p *Promotion) awaitClosed(ctx context.Context, token uint64, within time.D
 			return 0, fmt.Errorf("the old site has not closed within %v (%v). Its brokers must all run 0.3.0 or later, and have store.copy.url; "+
 				"without that setting --old-store needs keys that may write", waited.Round(time.Second), why)
 		case waited > within:
-			return 0, fmt.Errorf("the old site has not uploaded everything within %v: %v. See `thermocline status` there, or raise --timeout", within, why)
+			return 0, fmt.Errorf("the old site has not uploaded everything within %v: %v. See `thermocline status` there, or raise --timeout. "+
+				"Brokers before 0.3.0 never close", within, why)
 		}
 	}
 	return 0, ctx.Err()
@@ -352,7 +360,7 @@ func closedShards(p *Plan, token uint64) (count int) {
 func checkClosed(p *Plan, token uint64) error {
 	for _, s := range p.Shards {
 		if token == 0 || s.closedFor != token {
-			return fmt.Errorf("shard %d has not closed", s.ID)
+			return fmt.Errorf("shard %d has not closed, or is still uploading", s.ID)
 		}
 		if s.grown { // A shard that opens again writes no snapshot for that.
 			return fmt.Errorf("shard %d has taken records since it closed", s.ID)

@@ -113,3 +113,48 @@ func TestADecidedPromotionOutlastsItsTimeout(t *testing.T) {
 		s.expectAllOfTheFirstPartition(plan)
 	})
 }
+
+// A shard stores its snapshot only after its uploads, so a backlog looks as if it had not closed.
+func TestAPlannedPromotionWaitsForABacklogAsLongAsItMay(t *testing.T) {
+	for name, readOnly := range map[string]bool{"told through its store": false, "told through the copy": true} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+
+				old := faulty.New(s.bucket.Store, 1)
+				old.SetHook(func(op faulty.Op) error {
+					if readOnly && op.Kind == object.OpPut {
+						return object.NewError("put", op.Key, object.ErrDenied, nil)
+					}
+					return nil
+				})
+
+				ended := make(chan error, 1)
+				go func() {
+					_, _, err := s.open(s.to.Store, old).Planned(s.ctx, 10*time.Minute)
+					ended <- err
+				}()
+
+				s.sleep(time.Millisecond)
+				s.lookIntoTheCopy()
+				s.sleep(5 * time.Minute)
+				s.closeShards()
+				s.must(<-ended)
+			})
+		})
+	}
+}
+
+func TestACopierThatWakesAfterThePromotionIsNotSentToItsOwnCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		copier := s.copier(restore.CopyOptions{})
+		_, err := copier.Round(s.ctx)
+		s.must(err)
+
+		_, err = s.handOverTo(s.open(s.to.Store, s.bucket.Store))
+		s.must(err)
+
+		_, err = copier.Round(s.ctx)
+		s.expect(err, restore.ErrCopyPromoted, "Do not start this copier again")
+	})
+}

@@ -149,6 +149,11 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 	if promotedThere && len(r.fresh) == 0 {
 		return h.At, historiesDiffer(r)
 	}
+
+	// That site may be this copy, which is no source for itself.
+	if err := r.checkFence(ctx); err != nil {
+		return h.At, err
+	}
 	return h.At, fmt.Errorf("the source %s was replaced at %s by the site with the store %s. Give that as --from: %w",
 		r.o.From, h.At.UTC().Format(time.RFC3339), h.Store, ErrRefused)
 }
@@ -412,6 +417,22 @@ func (r *round) plan(began time.Time) {
 		reach.Term = s.Term
 		shards[s.Object.Shard] = reach
 	}
+}
+
+// checkKnowsShards fails if the source has records, and its checkpoints are all from before it had shards.
+// The round would find no segments to copy, and call the copy fresh.
+func (r *round) checkKnowsShards(ctx context.Context) error {
+	if len(r.next.Shards) > 0 {
+		return nil
+	}
+
+	for _, err := range listing(ctx, r.o.From, format.Prefix(r.cluster, format.KindSegment)) {
+		if err != nil {
+			return fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+		return fmt.Errorf("the source %s has no checkpoint for its records yet: brokers write that within a minute", r.o.From)
+	}
+	return nil
 }
 
 func (r *round) hasNewSnapshots() bool {

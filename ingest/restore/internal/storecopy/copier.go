@@ -203,6 +203,10 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	}
 
 	r.plan(began)
+	if err := r.checkKnowsShards(ctx); err != nil {
+		return false, err
+	}
+
 	changed := r.hasNewSnapshots()
 	if busy || changed || len(r.tables) > 0 {
 		if err := r.copySegments(ctx); err != nil {

@@ -11,7 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/archive"
+	"thermocline/metadata"
 	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
@@ -67,5 +70,33 @@ func TestACopierAbortsNoUploadOfAnotherCluster(t *testing.T) {
 	_, err := New(Options{From: storeOf(t, movedCluster), To: to}).Round(t.Context())
 	if !errors.Is(err, ErrRefused) || len(to.ages) > 0 {
 		t.Errorf("expected a refusal and no abort, found %v and %v", err, to.ages)
+	}
+}
+
+// The controller can write its first checkpoint before it has made the shards.
+func TestACopyIsNotCalledWholeWithoutTheFirstRecords(t *testing.T) {
+	ctx, from, rows := t.Context(), storeOf(t, movedCluster), metadatamemory.New()
+	_, err := metadata.EnsureCluster(ctx, rows, metadata.ClusterInfo{ID: movedCluster})
+	must(t, err)
+	archived, err := metadata.ReadArchived(ctx, rows)
+	must(t, err)
+
+	first := &format.Cut{Cluster: movedCluster, Number: 1, UnixMilli: time.Now().UnixMilli()}
+	for _, row := range archived.Rows {
+		first.Rows = append(first.Rows, format.CutRow{Key: row.Key, Value: row.Value})
+	}
+	_, err = archive.WriteCut(ctx, from, first)
+	must(t, err)
+
+	o := Options{From: from, To: memory.New(memory.Options{})}
+	_, err = New(o).Round(ctx)
+	must(t, err)
+
+	segment := format.Name{Kind: format.KindSegment, Shard: 1, Term: 2, Number: 2}
+	body := []byte("records")
+	must(t, from.Put(ctx, format.ObjectKey(movedCluster, segment.Key()), bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+
+	if _, err := New(o).Round(ctx); err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no checkpoint for its records yet") {
+		t.Errorf("expected a failure that a later round overcomes, found %v", err)
 	}
 }
