@@ -34,6 +34,8 @@ type Guarded struct {
 
 	refused atomic.Pointer[refusal]
 	failure atomic.Pointer[error]
+	// emptied tells that the store has last shown nothing of the cluster.
+	emptied atomic.Bool
 }
 
 // Failure is why the last PUT has failed, or nil.
@@ -99,7 +101,8 @@ func (g *Guarded) Put(ctx context.Context, key string, body object.Body, o objec
 	if err := cmp.Or(g.Err(), g.doubt()); err != nil {
 		return object.NewError("put", key, object.ErrUnavailable, err)
 	}
-	err := g.Store.Put(ctx, key, body, o)
+
+	err := g.putConfirmed(ctx, key, body, o)
 	if !errors.Is(err, object.ErrExists) && !errors.Is(err, context.Canceled) {
 		g.failure.Store(&err)
 	}
@@ -118,6 +121,11 @@ func (g *Guarded) Put(ctx context.Context, key string, body object.Body, o objec
 func (g *Guarded) Delete(ctx context.Context, keys []string) (map[string]error, error) {
 	if err := cmp.Or(g.Err(), g.doubt()); err != nil {
 		return nil, object.NewError("delete", "", object.ErrUnavailable, err)
+	}
+	if g.emptied.Load() {
+		if err := g.confirmStore(ctx, "delete", ""); err != nil {
+			return nil, err
+		}
 	}
 	return g.Store.Delete(ctx, keys)
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // checkMarker adds the store's marker to the damage of the first shard if it is missing or unreadable.
-// Brokers that run do not read it again, so its loss would show only when one starts.
+// Brokers that run go on without it, so its loss would show only when one starts.
 func (u *Upkeep) checkMarker(ctx context.Context, id metadata.ShardID, found *tiering.ScrubReport) error {
 	c, newest := u.o.View.Cluster(), u.o.View.Cuts().Newest
 	if len(c.Shards) == 0 || c.Shards[0].ID != id || newest == 0 {

@@ -45,6 +45,8 @@ type Marker struct {
 
 	known chan struct{} // closed once the store is known to be the cluster's
 	doubt atomic.Pointer[error]
+	// id is that in the store's marker. It is set before known is closed.
+	id string
 	// resumed and sameURL are set by Resume.
 	resumed, sameURL bool
 	// noCopy is set by NoteNoCopy.
@@ -242,6 +244,8 @@ func (m *Marker) once(ctx context.Context) error {
 	if found.ID != known {
 		return m.second(found, known)
 	}
+
+	m.id = known
 	if m.current != nil {
 		return (*m.current)(ctx, m.sameURL)
 	}
@@ -278,8 +282,16 @@ func (m *Marker) create(ctx context.Context) (format.Marker, error) {
 func (m *Marker) lacks(known string) error {
 	return fmt.Errorf("the store at %s lacks this cluster's %s: is store.url the same as on the other brokers? Set it to theirs and start again. "+
 		"If this is a new cluster that shares its etcd with another, give it an etcd.prefix of its own instead. "+
+		"If the store has come back empty, see that its disk is mounted. "+
 		"If the objects were moved here, %s belongs to them: it is one line, %s: %w",
 		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known}.Encode()), ErrOtherStore)
+}
+
+// Emptied says what to do about a store that was the cluster's, and shows none of its objects now.
+func (m *Marker) Emptied() error {
+	return fmt.Errorf("the store at %s has come back without this cluster's objects, so records are kept in the log: see that its disk is mounted. "+
+		"Only if the objects are lost for good, go on without them by writing %s as this one line, %s",
+		m.store, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: m.id}.Encode()))
 }
 
 func (m *Marker) foreign(found format.Marker) error {

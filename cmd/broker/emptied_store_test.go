@@ -1,0 +1,131 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/ingest/replay"
+	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/format"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/memory"
+)
+
+// mountPoint is a store whose disk can be exchanged.
+type mountPoint struct {
+	object.Store
+	disk atomic.Pointer[memory.Store]
+}
+
+func (m *mountPoint) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	return m.disk.Load().Put(ctx, key, body, o)
+}
+
+func (m *mountPoint) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
+	return m.disk.Load().GetRange(ctx, key, offset, p)
+}
+
+func (m *mountPoint) Head(ctx context.Context, key string) (object.Info, error) {
+	return m.disk.Load().Head(ctx, key)
+}
+
+func (m *mountPoint) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	return m.disk.Load().List(ctx, prefix, after, fn)
+}
+
+func (m *mountPoint) Delete(ctx context.Context, keys []string) (map[string]error, error) {
+	return m.disk.Load().Delete(ctx, keys)
+}
+
+// startOnMountPoint starts a broker with the topic t, and waits until the store has a checkpoint.
+func startOnMountPoint(t *testing.T) (*firstSite, *mountPoint) {
+	disk := memory.New(memory.Options{})
+	store := &mountPoint{Store: disk}
+	store.disk.Store(disk)
+
+	s := &firstSite{t: t, meta: metadatamemory.New(), store: store, size: 1, settings: []string{"store.url", "file:///unused", "tiering.segment.ms", "100"}}
+	s.addBroker()
+	b := s.brokers[0]
+	until(t, b.Ready)
+
+	s.must(createTopicAt(t, b, "t"))
+	s.must(b.view.WaitFor(t.Context(), func() bool { return b.view.Cuts().Newest > 0 }))
+	return s, store
+}
+
+func (s *firstSite) produce() {
+	s.must(client(s.t, s.brokers[0].KafkaAddr()).ProduceSync(s.t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+}
+
+// awaitRefusal waits until the broker says why it uploads nothing.
+func (s *firstSite) awaitRefusal() (said string) {
+	until(s.t, func() error {
+		if why := s.brokers[0].uploads.Failure(); why != nil && strings.Contains(why.Error(), "see that its disk is mounted") {
+			said = why.Error()
+			return nil
+		}
+		return errors.New("the broker has not refused the store")
+	})
+	return said
+}
+
+func (s *firstSite) awaitUploaded() {
+	until(s.t, func() error {
+		if s.brokers[0].replicas.All()[0].State().Status().Hot > 0 {
+			return errors.New("records are not uploaded")
+		}
+		return nil
+	})
+}
+
+func TestRecordsWaitInTheLogWhileTheStoreIsBackEmpty(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+
+	disk := store.disk.Swap(memory.New(memory.Options{}))
+	s.produce()
+	s.awaitRefusal()
+
+	store.disk.Store(disk)
+	until(t, func() error {
+		found, err := replay.Find(t.Context(), disk, "t", time.Time{})
+		if err == nil && (len(found.Lost) > 0 || len(found.Partitions) != 1 || found.Partitions[0].TieredEnd != 1) {
+			return errors.New("the disk that is back lacks the record")
+		}
+		return err
+	})
+}
+
+func TestTheAdviceForAStoreThatIsLostForGoodLetsUploadsGoOn(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+
+	store.disk.Store(memory.New(memory.Options{}))
+	s.produce()
+	_, line, _ := strings.Cut(s.awaitRefusal(), "as this one line, ")
+
+	body := []byte(line + "\n")
+	s.must(store.Put(t.Context(), format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+	s.awaitUploaded()
+
+	if found, err := format.DecodeMarker(body); err != nil || found.ID == "" {
+		t.Errorf("expected a marker with the store's id, found %q: %v", body, err)
+	}
+}
+
+func TestTheLossOfTheMarkerAloneStopsNoUpload(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+
+	_, err := store.Delete(t.Context(), []string{format.MarkerKey})
+	s.must(err)
+	s.produce()
+	s.awaitUploaded()
+}
