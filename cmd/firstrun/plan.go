@@ -41,6 +41,8 @@ type plan struct {
 	createBucket   bool
 	// secondSite adds brokers to the directory of a cluster, which wait on the copy of its store.
 	secondSite bool
+	// idsAbove is the node.id after which those of the brokers begin.
+	idsAbove int
 }
 
 func (p *plan) storeIsRemote() bool {
@@ -139,7 +141,7 @@ func (p *plan) settings(i int, dir string) []setting {
 	replicas := min(len(p.hosts), 3)
 	var members []string
 	for _, n := range p.etcdMembers(replicas) {
-		members = append(members, fmt.Sprintf("%d=http://%s", n+1, net.JoinHostPort(p.hosts[n], "2380")))
+		members = append(members, fmt.Sprintf("%d=http://%s", p.idsAbove+n+1, net.JoinHostPort(p.hosts[n], "2380")))
 	}
 	protocol, secured := "SASL_SSL", []setting{{"certs.dir", dir}, {"super.users", "User:admin"}, {"http.listener", "0.0.0.0:9644"}}
 	if p.plaintext {
@@ -149,7 +151,7 @@ func (p *plan) settings(i int, dir string) []setting {
 		secured = append(secured, setting{"store.credentials.file", filepath.Join(dir, keysFile)})
 	}
 	all := append([]setting{
-		{"node.id", strconv.Itoa(i + 1)},
+		{"node.id", strconv.Itoa(p.idsAbove + i + 1)},
 		{"listeners", protocol + "://0.0.0.0:9092"},
 		{"advertised.listeners", protocol + "://" + net.JoinHostPort(p.hosts[i], "9092")},
 		{"peer.advertised", net.JoinHostPort(p.hosts[i], "9095")},

@@ -7,9 +7,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"go.yaml.in/yaml/v3"
+
 	"thermocline/cmd/certs"
 	"thermocline/cmd/checkup"
 	"thermocline/cmd/config"
+	"thermocline/cmd/text"
 	"thermocline/ingest/restore"
 	"thermocline/tiering/object"
 )
@@ -30,6 +33,10 @@ func (p *plan) checkFirstSite() error {
 		}
 	}
 
+	if err := p.chooseOtherIDs(); err != nil {
+		return err
+	}
+
 	if p.plaintext {
 		if _, err := os.Stat(filepath.Join(p.dir, config.AuthorityFile)); err == nil {
 			return fmt.Errorf("the first site in %s has TLS and users, and its clients expect them: leave out --plaintext", p.dir)
@@ -41,6 +48,34 @@ func (p *plan) checkFirstSite() error {
 		return fmt.Errorf("--second-site: expected the first site's authority in %s: name the directory that init has written for that site, "+
 			"or add --plaintext if it has no TLS: %w", p.dir, errors.Unwrap(err))
 	}
+	return nil
+}
+
+// idsPerSite leaves each site room to grow.
+const idsPerSite = 100
+
+// chooseOtherIDs begins at the next hundred above the brokers in the directory: 101 after 1, 2 and 3.
+// librdkafka before 2.16 keeps its coordinator's address for as long as the id stays the same, so its consumers would stop after a failover.
+func (p *plan) chooseOtherIDs() error {
+	brokers := filepath.Dir(p.brokerDir("any"))
+	entries, err := os.ReadDir(brokers)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+
+	highest := 0
+	for _, entry := range entries {
+		var broker struct {
+			ID int `yaml:"node.id"`
+		}
+
+		// A folder may have only a certificate, or a file that is kept by hand. Those count as the first site's.
+		if saved, err := text.ReadFile(filepath.Join(brokers, entry.Name(), "broker.yaml")); err == nil && yaml.Unmarshal(saved, &broker) == nil {
+			highest = max(highest, broker.ID)
+		}
+	}
+
+	p.idsAbove = (highest/idsPerSite + 1) * idsPerSite
 	return nil
 }
 

@@ -44,6 +44,16 @@ func TestASecondSiteHasTheFirstOnesAuthority(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, said)
 	}
 
+	if said, err := initIn(t, dir, "--hosts=192.0.2.31 --second-site"); err != nil {
+		t.Fatalf("%v:\n%s", err, said)
+	}
+	for host, id := range map[string]string{"192.0.2.11": "1", "192.0.2.21": "101", "192.0.2.31": "201"} {
+		file, _ := os.ReadFile(filepath.Join(dir, "brokers", host, "broker.yaml"))
+		if !bytes.Contains(file, []byte("node.id: "+id+"\n")) || !bytes.Contains(file, []byte("etcd.initial.cluster: "+id+"=")) {
+			t.Errorf("%s: expected the id %s, found:\n%s", host, id, file)
+		}
+	}
+
 	first, _ := os.ReadFile(filepath.Join(dir, "brokers", "192.0.2.11", config.AuthorityFile))
 	second, err := os.ReadFile(filepath.Join(dir, "brokers", "192.0.2.21", config.AuthorityFile))
 	if err != nil || !bytes.Equal(first, second) {

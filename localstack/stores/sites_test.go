@@ -61,6 +61,7 @@ func TestFailOverAndBack(t *testing.T) {
 
 	name.moveTo(second)
 	clients.follow()
+	second.awaitMembers(libraries)
 	defer context.AfterFunc(within(t), func() { _ = copier.Process.Kill() })() // it may have ended just then
 	if err := copier.Wait(); copier.ProcessState.ExitCode() != 1 {
 		t.Errorf("the copier of a promoted copy: expected exit code 1, found %v", err)
@@ -91,6 +92,21 @@ func (c *cluster) prepareFor(libraries []*library) {
 	must(c.o.T, c.publish(oldestValue, "--partition", "0"))
 	for _, l := range libraries {
 		c.admin("group", "reset-offsets", l.driver, "--topic", topic, "--to-earliest")
+	}
+}
+
+// awaitMembers waits until each library's consumer has joined its group at this site, which began without members.
+// Records alone prove too little: a consumer that has lost its coordinator gets them until its session ends.
+func (c *cluster) awaitMembers(libraries []*library) {
+	for _, l := range libraries {
+		must(c.o.T, faults.Until(within(c.o.T), l.driver+" has reached its coordinator", func() error {
+			var described struct{ Members []json.RawMessage }
+			out, err := c.asAdmin("group", "describe", l.driver, "-o", "json").Output()
+			if err := errors.Join(err, json.Unmarshal(out, &described)); err != nil || len(described.Members) > 0 {
+				return err
+			}
+			return errors.New("the group has no members")
+		}))
 	}
 }
 
