@@ -1,0 +1,79 @@
+package archive
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"testing"
+
+	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+)
+
+// emptiedStore returns a guard around a store that has no object, the link between them, and that store.
+func emptiedStore() (*Guarded, *faulty.Store, *memory.Store) {
+	disk := memory.New(memory.Options{})
+	link := faulty.New(disk, 1)
+	return &Guarded{Store: link, Marker: marker.New(link, metadatamemory.New(), "c", slog.New(slog.DiscardHandler))}, link, disk
+}
+
+func putInto(t *testing.T, store object.Store, key string) error {
+	body := []byte(key)
+	return store.Put(t.Context(), key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+}
+
+// expectOutage also fails for an error that says that an object is missing, which callers may act on.
+func expectOutage(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, object.ErrUnavailable) || errors.Is(err, object.ErrNotFound) {
+		t.Errorf("expected an outage and no missing object, found %v", err)
+	}
+}
+
+// It would pass for the proof that the store is the cluster's.
+func TestAnEmptiedStoreGetsNoCheckpoint(t *testing.T) {
+	guarded, _, disk := emptiedStore()
+
+	expectOutage(t, putInto(t, guarded, format.CutKey("c", 1)))
+	if keys := disk.Keys(); len(keys) > 0 {
+		t.Errorf("expected no object, found %q", keys)
+	}
+}
+
+func TestNothingIsSentToAnEmptiedStoreUntilItsObjectsAreBack(t *testing.T) {
+	guarded, link, disk := emptiedStore()
+	expectOutage(t, putInto(t, guarded, "c/first"))
+
+	expectOutage(t, putInto(t, guarded, "c/second"))
+	_, err := guarded.Delete(t.Context(), []string{"c/erased"})
+	expectOutage(t, err)
+	if puts, deletions := link.Counts(object.OpPut).Calls, link.Counts(object.OpDelete).Calls; puts != 1 || deletions != 0 {
+		t.Errorf("expected only the first PUT, found %d PUTs and %d deletions", puts, deletions)
+	}
+
+	marked := putInto(t, disk, format.MarkerKey)
+	_, err = guarded.Delete(t.Context(), []string{"c/erased"})
+	if err := errors.Join(marked, err, putInto(t, guarded, "c/second")); err != nil {
+		t.Errorf("with the marker: expected no error, found %v", err)
+	}
+}
+
+func TestAnUploadCountsOnlyIfTheStoreShowsAMarker(t *testing.T) {
+	for failure, counts := range map[error]bool{object.ErrCorrupt: true, object.ErrUnavailable: false, object.ErrDenied: false} {
+		guarded, link, _ := emptiedStore()
+		link.SetHook(func(op faulty.Op) error {
+			if op.Key == format.MarkerKey {
+				return object.NewError("head", op.Key, failure, nil)
+			}
+			return nil
+		})
+
+		if err := putInto(t, guarded, "c/first"); (err == nil) != counts {
+			t.Errorf("%v: expected the upload to count: %v, found %v", failure, counts, err)
+		}
+	}
+}
