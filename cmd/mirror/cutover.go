@@ -184,6 +184,7 @@ func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	m.target.checkLeftBehind(ctx, s)
 	m.checkMoved(ctx, s)
 	m.checkMovedGroups(ctx, s)
+	m.nameLeftOutGroups(ctx, s)
 	s.checkAltered()
 	s.checkEpochs()
 	s.checkStale(groups)

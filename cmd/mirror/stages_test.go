@@ -190,3 +190,18 @@ func TestALogThatCannotBeComparedGetsAWarning(t *testing.T) {
 		t.Errorf("expected the partition and a warning, found %d partitions and %q", len(kept), &out)
 	}
 }
+
+func TestTheGroupsThatAPatternLeavesOutAreNamedBeforeTheCutOver(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	must(t, s.commit(s.source, "billing-eu", member{}, s.first, 40))
+	must(t, s.commit(s.source, "billing-us", member{}, s.second, 40))
+
+	const others = "|[^b].*"
+	if said, refused := s.checksFor("billing*"+others, s.first); refused || !strings.Contains(said, `leaves out 1 group with offsets in these topics, such as ["billing-eu"]`) {
+		t.Errorf("expected a warning of the one group that reads the topic, found %s", said)
+	}
+	if said, _ := s.checksFor("billing.*"+others, s.first); strings.Contains(said, "leaves out") {
+		t.Errorf("with all groups chosen: expected no warning, found %s", said)
+	}
+}
