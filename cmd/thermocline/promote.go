@@ -101,6 +101,10 @@ func (p *promoting) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 
+	if cmd.Flag("max-age").Changed && !p.drill {
+		cmd.PrintErrln("WARNING: --max-age counts only with --drill. This is no drill")
+	}
+
 	ctx := cmd.Context()
 	url, err := p.storeURL()
 	if err != nil {

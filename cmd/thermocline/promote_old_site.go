@@ -129,6 +129,9 @@ func (l leftBehind) table(out io.Writer) error {
 	for _, change := range l.Changes {
 		_, _ = fmt.Fprintf(out, "CHANGE only at the old site: %s\n", change)
 	}
+	for _, name := range l.Differences {
+		_, _ = fmt.Fprintf(out, "DIFFERENT at the two sites, and 0.3.0 has not recorded which has changed it: %s\n", name)
+	}
 	for _, rows := range l.Rows {
 		_, _ = fmt.Fprintf(out, "ROWS only at the old site: %s\n", rows)
 	}

@@ -38,6 +38,9 @@ type Remainder struct {
 	Uncompacted []string `json:"uncompacted,omitempty"`
 	// RowsBack describe the rows that the replaced site's tables have given up without a trim, and the promoted site's have.
 	RowsBack []string `json:"rows_back,omitempty"`
+	// Differences stand in for Changes after a promotion by 0.3.0. They name what the replaced site has, and the promoted
+	// one lacks or has otherwise. Nothing tells which of the two has changed it.
+	Differences []string `json:"differences,omitempty"`
 
 	// schemas is Ends.Schemas, and owner its soleOwner.
 	schemas uint64
@@ -101,6 +104,12 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	if r.Changes, err = changesSince(ends, old.Cut, plan.Cut); err != nil {
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
+	if ends.Digests == nil {
+		if r.Differences, err = differences(old.Cut, plan.Cut); err != nil {
+			return nil, fmt.Errorf("%s: %w", replaced, err)
+		}
+	}
+
 	oldTables, err := keptTablesWithRows(ctx, replaced, old)
 	if err != nil {
 		return nil, err

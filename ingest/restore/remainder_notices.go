@@ -9,10 +9,26 @@ import (
 	"thermocline/ingest/group"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 // This file finds what a failover has undone, and a person may want to do again. Going back does not wait for it:
 // a trim looks like retention, and a new group like one that the promoted site has deleted.
+
+// differences names what the old site's checkpoint has, and the promoted site's lacks or has otherwise.
+func differences(oldCut, promotedCut *format.Cut) ([]string, error) {
+	old, err := metadata.CutDigests(cutRows(oldCut))
+	if err != nil {
+		return nil, err
+	}
+	promoted, err := metadata.CutDigests(cutRows(promotedCut))
+	if err != nil {
+		return nil, err
+	}
+
+	maps.DeleteFunc(old, func(name string, digest uint32) bool { return promoted[name] == digest })
+	return slices.Sorted(maps.Keys(old)), nil
+}
 
 // undoneTrims describes the records that the replaced site has deleted, and the promoted one still has.
 func undoneTrims(ends *Ends, old, promoted *Plan) (trims []string) {

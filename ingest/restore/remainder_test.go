@@ -8,17 +8,31 @@ import (
 	"thermocline/tiering/format"
 )
 
+func cutOf(topics []*metadata.Topic) *format.Cut {
+	cut := &format.Cut{}
+	for _, r := range metadata.RestoredRows(nil, metadata.ClusterInfo{}, topics, nil) {
+		cut.Rows = append(cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
+	}
+	return cut
+}
+
+func TestWithoutDigestsWhatDiffersAtTheOldSiteIsNamed(t *testing.T) {
+	topic := func(name string, config map[string]string) *metadata.Topic {
+		return &metadata.Topic{Name: name, ID: metadata.TopicID{name[0]}, Shards: []metadata.ShardID{1}, Config: config}
+	}
+	old := cutOf([]*metadata.Topic{topic("same", nil), topic("altered", nil), topic("only-there", nil)})
+	promoted := cutOf([]*metadata.Topic{topic("same", nil), topic("altered", map[string]string{"retention.ms": "1"}), topic("new-here", nil)})
+
+	found, err := differences(old, promoted)
+	if expected := "topic altered, topic only-there"; err != nil || strings.Join(found, ", ") != expected {
+		t.Errorf("expected %q, found %q, %v", expected, found, err)
+	}
+}
+
 // People repeat what is named. A deletion must be named as one, and only while it would take the topic that was copied.
 func TestATopicsDeletionIsNamedUntilItIsRepeated(t *testing.T) {
 	topic := func(id byte, config map[string]string) []*metadata.Topic {
 		return []*metadata.Topic{{Name: "t", ID: metadata.TopicID{id}, Shards: []metadata.ShardID{1}, Config: config}}
-	}
-	cutOf := func(topics []*metadata.Topic) *format.Cut {
-		cut := &format.Cut{}
-		for _, r := range metadata.RestoredRows(nil, metadata.ClusterInfo{}, topics, nil) {
-			cut.Rows = append(cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
-		}
-		return cut
 	}
 
 	copied, altered := topic(1, nil), topic(1, map[string]string{"retention.ms": "1"})

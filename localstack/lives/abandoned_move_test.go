@@ -8,6 +8,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
+	"thermocline/tiering/object/memory"
 )
 
 // No broker starts on such a store, so a copy there would be of no use when it is needed.
@@ -75,5 +76,20 @@ func TestTheDestinationOfAnUnfinishedMoveIsNotTakenForTheClustersStore(t *testin
 		s.promoteWithoutALoss()
 		s.to = fill(s.to)
 		s.expectRefusal(true, nil, unfinished)
+	})
+}
+
+func TestTheStoreOfAReplacedSiteIsNotMoved(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		_, _, _, err := s.open(s.to.Store, s.bucket.Store).AfterLoss(s.ctx)
+		s.must(err)
+
+		next := memory.New(memory.Options{})
+		_, err = restore.NewMover(restore.MoveOptions{Options: restore.CopyOptions{From: s.bucket.Store, To: next}}).Move(s.ctx)
+		s.expect(err, nil, "its site takes no writes")
+		if keys := next.Keys(); len(keys) > 0 {
+			s.failf("expected the new store to stay empty, found %q", keys)
+		}
 	})
 }

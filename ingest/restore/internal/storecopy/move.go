@@ -238,6 +238,9 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	if err := checkIsNoCopy(ctx, m.o.From, m.cluster); err != nil {
 		return fmt.Errorf("the old store %s: %w", m.o.From, err)
 	}
+	if err := checkTakesWrites(ctx, m.o.From, m.cluster); err != nil {
+		return fmt.Errorf("the old store %s: %w", m.o.From, err)
+	}
 	if err := m.checkMayPause(ctx); err != nil {
 		return err
 	}
@@ -260,6 +263,20 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 
 	// A mistake in the brokers' settings should show before a copy that may take days.
 	return m.awaitReady(ctx)
+}
+
+// checkTakesWrites refuses a site that was replaced, or is about to be. Its move could not end, nor be given up.
+func checkTakesWrites(ctx context.Context, store object.Store, cluster string) error {
+	newest, err := newestReadable(ctx, store, cluster)
+	if newest == nil {
+		return err
+	}
+
+	h, err := ReadHandover(ctx, store, cluster, newest.Owner)
+	if err == nil && h.Closes() {
+		return fmt.Errorf("its site takes no writes, because of a promotion of %s. Nothing was moved: move the store of the site that takes writes", h.Store)
+	}
+	return err
 }
 
 // checkIsNoCopy refuses a backup before a copy that may take days.
