@@ -3,7 +3,6 @@ package metadata
 import (
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // keyDeletions is a row that only checkpoints have: the ids of the topics that were deleted last, 16 bytes each.
@@ -29,9 +28,7 @@ func (v *View) WithDeletions(rows []Row) []Row {
 	for _, id := range latest {
 		row.Value = append(row.Value, id[:]...)
 	}
-
-	at, _ := slices.BinarySearchFunc(rows, row, func(a, b Row) int { return strings.Compare(a.Key, b.Key) })
-	return slices.Insert(slices.Clip(rows), at, row)
+	return withRow(rows, row)
 }
 
 // latest returns at most n ids, the newest first.

@@ -59,8 +59,10 @@
 // only when a row below deleted/ names it. So an empty or rolled back etcd
 // deletes nothing.
 //
-// A checkpoint has one row that etcd lacks: "deletions", the ids of the last 1,024
+// A checkpoint has two rows that etcd lacks. "deletions" has the ids of the last 1,024
 // topics whose deletion its writer has seen, 16 bytes each, the newest first.
+// "defaults" has the settings by which its writer keeps records, such as
+// {"log.cleanup.policy":"delete","log.retention.ms":"604800000",…}.
 //
 // # JSON rows
 //

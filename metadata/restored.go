@@ -21,6 +21,8 @@ type Restoration struct {
 	Former Owners
 	// Promoted is zero unless its store has been a copy.
 	Promoted Promotion
+	// Defaults is CutDefaults of the checkpoint that was restored.
+	Defaults string
 }
 
 // Promotion says that a store was a copy, which has kept what the cluster had deleted.
@@ -65,6 +67,7 @@ type restoredRow struct {
 	// Older binaries do without these.
 	Former   []string      `json:"former_owners,omitempty"`
 	Promoted *promotionRow `json:"promoted,omitempty"`
+	Defaults string        `json:"defaults,omitempty"`
 }
 
 type promotionRow struct {

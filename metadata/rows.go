@@ -142,7 +142,7 @@ func newerVersion(key string, found, known int) error {
 func encodeCluster(c ClusterInfo) []byte {
 	row := clusterRow{V: jsonVersion, ID: c.ID, Created: c.Created.UnixMilli(), Owner: c.Owner, RetentionFrom: c.RetentionFrom}
 	if r := c.Restored; r.Cut != 0 {
-		row.V, row.Restored = clusterAgainVersion, &restoredRow{r.Cut, r.At.UnixMilli(), r.Shards, r.Former.List(), r.Promoted.row()}
+		row.V, row.Restored = clusterAgainVersion, &restoredRow{r.Cut, r.At.UnixMilli(), r.Shards, r.Former.List(), r.Promoted.row(), r.Defaults}
 	}
 	return encodeJSON(row)
 }
@@ -157,7 +157,7 @@ func decodeCluster(r Row) (ClusterInfo, error) {
 	}
 	info := ClusterInfo{ID: row.ID, Created: time.UnixMilli(row.Created), Owner: row.Owner, RetentionFrom: row.RetentionFrom}
 	if r := row.Restored; r != nil {
-		info.Restored = Restoration{Cut: r.Cut, At: time.UnixMilli(r.At), Shards: r.Shards, Promoted: r.Promoted.promotion()}
+		info.Restored = Restoration{Cut: r.Cut, At: time.UnixMilli(r.At), Shards: r.Shards, Promoted: r.Promoted.promotion(), Defaults: r.Defaults}
 		copy(info.Restored.Former[:], r.Former)
 	}
 	return info, nil

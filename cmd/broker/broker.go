@@ -286,7 +286,7 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 		if b.ownStore() {
 			info, err = metadata.EnsureCluster(ctx, b.store, proposed)
 		} else {
-			info, err = restore.Found(ctx, objects, b.store, proposed, b.log)
+			info, err = restore.FoundWith(ctx, objects, b.store, proposed, b.cfg.Values(), b.log)
 		}
 		return err
 	})

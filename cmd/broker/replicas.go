@@ -122,7 +122,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 		CutterOptions: archive.CutterOptions{
 			Store: b.uploads, Metadata: b.store, View: b.view, Office: func() bool { return b.office.Leading() }, GiveWay: func() { b.office.GiveWay() },
 			Age: values.Millis("restore.age.ms"), Window: values.Millis("restore.window.ms"), Delay: b.cfg.DeleteDelay, Alone: b.ownStore(), Logger: b.log,
-			Hurry: b.fence().Closes,
+			Hurry: b.fence().Closes, Settings: b.settings.Values,
 		},
 	})
 	return nil

@@ -185,7 +185,7 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 		return err
 	}
 
-	p.warnOfSameID(plan.Brokers, promotion.Say)
+	p.warnOfFile(plan, promotion.Say)
 
 	outcome := "and nothing was lost"
 	if !report.Lossless {
@@ -228,7 +228,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	}
 
 	promotion.Say("The copy is promoted. Start the brokers here, unless they wait already, and point the clients here.")
-	p.warnOfSameID(plan.Brokers, promotion.Say)
+	p.warnOfFile(plan, promotion.Say)
 	warnOfEarlierSite(promotion)
 	if !promotion.OldFenced {
 		promotion.Say("The old site refuses writes only if its store.copy.url reaches this store. When its own store is back, and before its brokers start, run this again with --old-store.")
@@ -257,7 +257,7 @@ func (p *promoting) showDryRun(cmd *cobra.Command, promotion *restore.Promotion,
 		return err
 	}
 
-	p.warnOfSameID(plan.Brokers, promotion.Say)
+	p.warnOfFile(plan, promotion.Say)
 	cmd.PrintErrln("Nothing was changed.")
 	return report.incomplete("would be promoted", "put them back first")
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/wal/sleep"
@@ -54,6 +55,8 @@ type CutterOptions struct {
 	// Window is how far back cuts are kept, Delay how long at least: longer than it
 	// takes to read one with what it names.
 	Window, Delay time.Duration
+	// Settings, if set, returns those in force. Checkpoints record the defaults that decide which records stay.
+	Settings func() *settings.Values
 	// Hurry, if set, tells that somebody waits for each change to be in a checkpoint.
 	Hurry func() bool
 	// Alone: the store is this process's own, and lacks the snapshots of others.
@@ -466,7 +469,12 @@ func (c *Cutter) assemble(a *metadata.Archived) (*format.Cut, error) {
 	for _, id := range slices.Sorted(maps.Keys(newest)) {
 		cut.Snapshots = append(cut.Snapshots, newest[id])
 	}
-	for _, r := range c.o.View.WithDeletions(a.Rows) {
+
+	rows := c.o.View.WithDeletions(a.Rows)
+	if c.o.Settings != nil {
+		rows = metadata.WithDefaults(rows, c.o.Settings())
+	}
+	for _, r := range rows {
 		cut.Rows = append(cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
 	}
 	return cut, nil

@@ -239,6 +239,10 @@ func (p *Plan) takeOver(ctx context.Context, o *Options, snapshots []format.CutS
 		return err
 	}
 
+	if info.Restored.Defaults, err = metadata.CutDefaults(cutRows(p.Cut)); err != nil {
+		return err
+	}
+
 	rows, err := inheritedRows(p, was.Restored.Promoted.Site == info.Restored.Promoted.Site)
 	if err != nil {
 		return err

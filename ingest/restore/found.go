@@ -34,11 +34,16 @@ const (
 // would take its member of the embedded etcd along, and the others would not learn why.
 // It waits for a store that is away as well. When ctx ends the error says what for.
 func Found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
+	return FoundWith(ctx, store, meta, proposed, nil, log)
+}
+
+// FoundWith is Found for a broker with the settings of its file. A restored cluster keeps the former one's defaults where those would remove more records.
+func FoundWith(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, file map[string]string, log *slog.Logger) (metadata.ClusterInfo, error) {
 	tick := time.NewTicker(askAgain)
 	defer tick.Stop()
 	var said time.Time
 	for {
-		info, err := found(ctx, store, meta, proposed, log)
+		info, err := found(ctx, store, meta, proposed, file, log)
 		lost := errors.Is(err, marker.ErrOtherStore)
 		if !lost && !errors.Is(err, object.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return info, err
@@ -61,7 +66,7 @@ func Found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	}
 }
 
-func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
+func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, file map[string]string, log *slog.Logger) (metadata.ClusterInfo, error) {
 	info, err := metadata.FindCluster(ctx, meta)
 	if !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
@@ -100,8 +105,17 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if err := claim(ctx, store, meta, c); err != nil {
 		return info, err
 	}
+
+	rows, kept, err := metadata.KeepDefaults(cutRows(c), file)
+	if err != nil {
+		return info, err
+	}
+	if len(kept) > 0 {
+		log.Warn("this broker's file would remove records that the former brokers kept, so their defaults are set for the cluster: `thermocline cluster config` changes them", "settings", kept)
+	}
+
 	log.Info("bootstrapping the restored cluster", "cluster", c.Cluster, "cut", c.Number)
-	return metadata.FoundRestored(ctx, meta, cutRows(c), pointers(c))
+	return metadata.FoundRestored(ctx, meta, rows, pointers(c))
 }
 
 // errStandby is why a broker at a second site waits.

@@ -5,7 +5,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"thermocline/ingest/restore"
 	"thermocline/metadata"
+	"thermocline/tiering/format"
 )
 
 func TestPromoteWarnsOfAnIDThatBothSitesHave(t *testing.T) {
@@ -23,7 +25,7 @@ func TestPromoteWarnsOfAnIDThatBothSitesHave(t *testing.T) {
 		}
 
 		warned := false
-		p.warnOfSameID(old, func(string, ...any) { warned = true })
+		p.warnOfFile(&restore.Plan{Cut: &format.Cut{}, Brokers: old}, func(string, ...any) { warned = true })
 		if warned != expected {
 			t.Errorf("%q: expected a warning: %v, found %v", settings, expected, warned)
 		}

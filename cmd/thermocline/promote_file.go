@@ -1,0 +1,44 @@
+package main
+
+import (
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"thermocline/cmd/config"
+	"thermocline/ingest/archive"
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+)
+
+// warnOfFile compares the broker of --config with those of the old site.
+func (p *promoting) warnOfFile(plan *restore.Plan, say func(format string, args ...any)) {
+	if p.file == "" {
+		return
+	}
+	c, _ := config.Load(p.file, os.LookupEnv, nil) // A promotion needs only the store of that file.
+
+	warnOfSameID(&c, plan.Brokers, say)
+
+	_, kept, _ := metadata.KeepDefaults(archive.Rows(plan.Cut), c.Values()) // The brokers report rows that cannot be read.
+	for _, name := range slices.Sorted(maps.Keys(kept)) {
+		say("WARNING: %s would remove records that the old site keeps. So its %s=%s is set for the cluster, until you change it with `thermocline cluster config`.", p.file, name, kept[name])
+	}
+}
+
+// warnOfSameID tells if a broker has the id of one of the old site, at another address.
+// librdkafka before 2.16 keeps its coordinator's address for as long as that has the same id.
+func warnOfSameID(c *config.Config, old []*metadata.Broker, say func(format string, args ...any)) {
+	for _, b := range old {
+		address := net.JoinHostPort(b.KafkaHost, strconv.Itoa(int(b.KafkaPort)))
+		advertised := c.AdvertisedListeners + "," + c.Get("listeners") + ","
+
+		if int32(b.ID) == c.NodeID && !strings.Contains(advertised, "://"+address+",") {
+			say("WARNING: both sites have a broker %d. Consumers of librdkafka before 2.16 keep its old address, and stop within a minute. "+
+				"Restart them, or give this site other ids before its brokers start: see \"What clients need\" in docs/second-site.md", b.ID)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package settings
+
+import (
+	"slices"
+	"strings"
+)
+
+// keeping are the topic configs that decide which records stay. Each tells whether one value removes records that another keeps.
+var keeping = map[string]func(value, other string) bool{
+	"retention.ms":          isLowerLimit,
+	"retention.bytes":       isLowerLimit,
+	"delete.retention.ms":   isLowerLimit,
+	"min.compaction.lag.ms": isLowerLimit,
+	"cleanup.policy":        hasFurtherPolicy,
+}
+
+// isLowerLimit takes a negative number for no limit.
+func isLowerLimit(value, other string) bool {
+	return number(value) >= 0 && (number(other) < 0 || number(value) < number(other))
+}
+
+func hasFurtherPolicy(value, other string) bool {
+	return slices.ContainsFunc(Members(value), func(policy string) bool { return !slices.Contains(Members(other), policy) })
+}
+
+// KeepingDefaults returns what a topic inherits of the configs that decide which records stay, by the names of the brokers' settings.
+func (v *Values) KeepingDefaults() map[string]string {
+	defaults := map[string]string{}
+	for name := range keeping {
+		s, _ := OfTopics.Lookup(name)
+		defaults[s.Inherits] = strings.TrimSpace(v.TopicDefault(s))
+	}
+	return defaults
+}
+
+// Undercut returns those of another cluster's KeepingDefaults that keep records which v's own would remove.
+func (v *Values) Undercut(former map[string]string) map[string]string {
+	undercut := map[string]string{}
+	for name, removesMore := range keeping {
+		s, _ := OfTopics.Lookup(name)
+		if was, known := former[s.Inherits]; known && removesMore(v.TopicDefault(s), was) {
+			undercut[s.Inherits] = was
+		}
+	}
+	return undercut
+}
