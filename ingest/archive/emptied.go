@@ -12,26 +12,30 @@ import (
 // It then takes every upload. The logs would be trimmed, and those records would vanish once the volume is mounted.
 
 // putConfirmed counts a PUT only if the store still has the cluster's objects afterwards.
-// Once it has been found without them, nothing more is sent until they are back.
+//
+// It also keeps the object out of an emptied store, where somebody would read it and take it for durable: the registry
+// a schema, or confirmStore a checkpoint. Nobody reads a segment before it is committed, so those need no check beforehand.
 func (g *Guarded) putConfirmed(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
-	if g.Marker == nil {
+	// A broker replaces its progress object every few seconds, and gives nothing up for it.
+	folder := format.LayoutOf(key).Folder
+	if g.Marker == nil || folder == format.FolderProgress && !g.emptied.Load() {
 		return g.Store.Put(ctx, key, body, o)
 	}
 
-	// A checkpoint in an emptied store would pass for the proof that it is the cluster's.
-	folder := format.LayoutOf(key).Folder
-	if g.emptied.Load() || folder == format.FolderCheckpoints {
+	if folder != format.KindSegment.Folder() || g.emptied.Load() {
 		if err := g.confirmStore(ctx, "put", key); err != nil {
 			return err
 		}
 	}
-
-	// A broker replaces its progress object every few seconds, and gives nothing up for it.
-	err := g.Store.Put(ctx, key, body, o)
-	if err != nil || folder == format.FolderProgress {
+	if err := g.Store.Put(ctx, key, body, o); err != nil {
 		return err
 	}
-	return g.confirmStore(ctx, "put", key)
+
+	err := g.confirmStore(ctx, "put", key)
+	if err != nil && o.IfAbsent && g.emptied.Load() {
+		_, _ = g.Store.Delete(ctx, []string{key}) // The PUT fails all the same.
+	}
+	return err
 }
 
 // confirmStore returns an outage of op, unless the store has its marker or the newest checkpoint.

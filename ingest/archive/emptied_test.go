@@ -34,21 +34,54 @@ func expectOutage(t *testing.T, err error) {
 	}
 }
 
-// It would pass for the proof that the store is the cluster's.
-func TestAnEmptiedStoreGetsNoCheckpoint(t *testing.T) {
-	guarded, _, disk := emptiedStore()
+func segmentKey(number uint64) string {
+	return format.ObjectKey("c", format.Name{Kind: format.KindSegment, Shard: 1, Term: 2, Number: number}.Key())
+}
 
-	expectOutage(t, putInto(t, guarded, format.CutKey("c", 1)))
+// A checkpoint would pass for the proof that the store is the cluster's, and a schema for a registered one.
+func TestAnEmptiedStoreGetsNothingThatIsReadBack(t *testing.T) {
+	for _, key := range []string{format.CutKey("c", 1), format.FolderSchemaEntries.In("c") + "1"} {
+		guarded, _, disk := emptiedStore()
+
+		expectOutage(t, putInto(t, guarded, key))
+		if keys := disk.Keys(); len(keys) > 0 {
+			t.Errorf("expected no object, found %q", keys)
+		}
+	}
+}
+
+func TestAnObjectIsTakenBackIfTheStoreIsEmptiedDuringItsPut(t *testing.T) {
+	guarded, link, disk := emptiedStore()
+	if err := putInto(t, disk, format.MarkerKey); err != nil {
+		t.Fatal(err)
+	}
+	link.SetHook(func(op faulty.Op) (err error) {
+		if op.Kind == object.OpPut {
+			_, err = disk.Delete(t.Context(), []string{format.MarkerKey})
+		}
+		return err
+	})
+
+	body := []byte("schema")
+	o := object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)}
+	expectOutage(t, guarded.Put(t.Context(), format.FolderSchemaEntries.In("c")+"1", bytes.NewReader(body), o))
 	if keys := disk.Keys(); len(keys) > 0 {
 		t.Errorf("expected no object, found %q", keys)
 	}
 }
 
+func TestADeletionInAnEmptiedStoreDoesNotCount(t *testing.T) {
+	guarded, _, _ := emptiedStore()
+
+	_, err := guarded.Delete(t.Context(), []string{segmentKey(1)})
+	expectOutage(t, err)
+}
+
 func TestNothingIsSentToAnEmptiedStoreUntilItsObjectsAreBack(t *testing.T) {
 	guarded, link, disk := emptiedStore()
-	expectOutage(t, putInto(t, guarded, "c/first"))
+	expectOutage(t, putInto(t, guarded, segmentKey(1)))
 
-	expectOutage(t, putInto(t, guarded, "c/second"))
+	expectOutage(t, putInto(t, guarded, segmentKey(2)))
 	_, err := guarded.Delete(t.Context(), []string{"c/erased"})
 	expectOutage(t, err)
 	if puts, deletions := link.Counts(object.OpPut).Calls, link.Counts(object.OpDelete).Calls; puts != 1 || deletions != 0 {
@@ -57,7 +90,7 @@ func TestNothingIsSentToAnEmptiedStoreUntilItsObjectsAreBack(t *testing.T) {
 
 	marked := putInto(t, disk, format.MarkerKey)
 	_, err = guarded.Delete(t.Context(), []string{"c/erased"})
-	if err := errors.Join(marked, err, putInto(t, guarded, "c/second")); err != nil {
+	if err := errors.Join(marked, err, putInto(t, guarded, segmentKey(2))); err != nil {
 		t.Errorf("with the marker: expected no error, found %v", err)
 	}
 }
@@ -72,7 +105,7 @@ func TestAnUploadCountsOnlyIfTheStoreShowsAMarker(t *testing.T) {
 			return nil
 		})
 
-		if err := putInto(t, guarded, "c/first"); (err == nil) != counts {
+		if err := putInto(t, guarded, segmentKey(1)); (err == nil) != counts {
 			t.Errorf("%v: expected the upload to count: %v, found %v", failure, counts, err)
 		}
 	}

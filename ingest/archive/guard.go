@@ -122,7 +122,9 @@ func (g *Guarded) Delete(ctx context.Context, keys []string) (map[string]error, 
 	if err := cmp.Or(g.Err(), g.doubt()); err != nil {
 		return nil, object.NewError("delete", "", object.ErrUnavailable, err)
 	}
-	if g.emptied.Load() {
+
+	// An emptied store would call erased what returns with its disk.
+	if g.Marker != nil {
 		if err := g.confirmStore(ctx, "delete", ""); err != nil {
 			return nil, err
 		}
