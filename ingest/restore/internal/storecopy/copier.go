@@ -241,7 +241,10 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	if r.last == nil || c.o.Promoting {
 		return news, nil
 	}
-	return news, c.sweep(ctx, len(r.fresh) > 0)
+	if err := c.sweep(ctx, len(r.fresh) > 0); err != nil {
+		return news, fmt.Errorf("%w: %w", errNotSwept, err)
+	}
+	return news, nil
 }
 
 // abortUploads deletes what a killed copier has left of its uploads. No sweep lists that, and it has records.

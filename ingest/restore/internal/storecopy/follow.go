@@ -43,7 +43,7 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 
 	var activity activity
 	var failing bool
-	var said time.Time
+	var said, saidUnswept time.Time
 
 	for {
 		began := time.Now()
@@ -75,12 +75,22 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 			return ctx.Err()
 		case errors.Is(err, ErrRefused):
 			return err
+		case errors.Is(err, errNotSwept):
+			// Most rounds do not sweep, so their success is no recovery.
+			if time.Since(saidUnswept) >= sayAgain {
+				saidUnswept = time.Now()
+				c.o.Say("WARNING: %v", err)
+			}
 		case err != nil && (!failing || time.Since(said) >= sayAgain):
 			failing, said = true, time.Now()
 			c.o.Say("copying failed; will retry: %v", err)
 		case err == nil && failing:
 			failing = false
 			c.o.Say("copying has recovered")
+		}
+		if !saidUnswept.IsZero() && !c.sweeper.failed {
+			saidUnswept = time.Time{}
+			c.o.Say("deleting in the copy has recovered")
 		}
 		if err == nil && done != nil {
 			done(*c.state.Newest())

@@ -37,7 +37,12 @@ type sweeper struct {
 	snapshots map[format.Name]bool
 	// left are the shards that the sweep has not come to.
 	left []uint32
+	// failed tells that no sweep has ended well since one has failed.
+	failed bool
 }
+
+// errNotSwept means that a round has copied all, and has failed afterwards.
+var errNotSwept = errors.New("the copy is up to date, but keeps what is older than --keep, erased records too")
 
 // sweep deletes the checkpoints whose time is over, and then what only they refer to. It is called
 // after a commit, when the copy has nothing that waits for its checkpoint.
@@ -48,6 +53,18 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 		return nil
 	}
 
+	if err := c.sweepOn(ctx, began); err != nil {
+		c.sweeper.failed = true
+		return err
+	}
+	if due && len(c.sweeper.left) == 0 {
+		c.sweeper.failed = false
+	}
+	return nil
+}
+
+// sweepOn begins a sweep, or goes on with the shards that the last round has left.
+func (c *Copier) sweepOn(ctx context.Context, began time.Time) error {
 	kept, err := c.readHeads(ctx)
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)

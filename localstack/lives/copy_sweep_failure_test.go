@@ -1,0 +1,44 @@
+package lives
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+)
+
+func TestACopierThatMayNotDeleteClaimsNoRecovery(t *testing.T) {
+	inScene(t, func(s scene) {
+		var allowed atomic.Bool
+		to := faulty.New(s.to.Store, 1)
+		to.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpDelete && !allowed.Load() {
+				return object.NewError("delete", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		said := &output{}
+		ctx, stop := context.WithCancel(s.ctx)
+		ended := make(chan error, 1)
+		go func() {
+			ended <- s.copier(restore.CopyOptions{To: to, Keep: 5 * time.Minute, Say: said.say}).Follow(ctx, nil)
+		}()
+		defer func() { stop(); <-ended }()
+
+		s.pass(30 * time.Minute)
+		if !said.has("keeps what is older than --keep") || said.has("recovered") {
+			s.failf("expected a warning and no recovery, found %q", said.lines)
+		}
+
+		allowed.Store(true)
+		s.pass(10 * time.Minute)
+		if !said.has("deleting in the copy has recovered") {
+			s.failf("with the right to delete: expected a recovery, found %q", said.lines)
+		}
+	})
+}
