@@ -191,7 +191,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 // such a command goes to this machine's port 9092, which is often Kafka's. None of them holds a secret.
 func targetFlags(flags *pflag.FlagSet) (words string) {
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Changed {
+		if f.Changed || f.Name == "bootstrap-server" { // That one may come from the environment.
 			words += fmt.Sprintf(" --%s=%s", f.Name, shellWords([]string{f.Value.String()}))
 		}
 	})

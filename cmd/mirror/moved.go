@@ -122,7 +122,8 @@ func (p *movedPair) check(ctx context.Context, source, target *cluster) error {
 		return fmt.Errorf("it was cut over before, and cannot be compared (--exclude leaves it out): %w", err)
 	case late:
 		return stuck(fmt.Sprintf("it was cut over before, and only the source has offset %d, which is dated after the cut-over. "+
-			"Find the records that were written there since, %s", p.from.end-1, remedy))
+			"If its producer has dated it ahead, it was copied and has been removed here: leave the topic out (--exclude). "+
+			"Else find the records that were written there since, %s", p.from.end-1, remedy))
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func warnOfSameID(c *config.Config, old []*metadata.Broker, say func(format stri
 
 		if int32(b.ID) == c.NodeID && !strings.Contains(advertised, "://"+address+",") {
 			say("WARNING: both sites have a broker %d. Consumers of librdkafka before 2.16 keep its old address, and stop within a minute. "+
-				"Restart them, or give this site other ids before its brokers start: see \"What clients need\" in docs/second-site.md", b.ID)
+				"Restart them after the promotion, unless this site gets other ids before it: see \"What clients need\" in docs/second-site.md", b.ID)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"thermocline/cmd/config"
 	"thermocline/cmd/internal/skip"
 	"thermocline/cmd/times"
+	"thermocline/ingest/archive"
 	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -311,7 +312,14 @@ func newReturning(ctx context.Context, plan *restore.Plan, store object.Store) (
 }
 
 func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *returning {
+	// An earlier restore or promotion may have skipped offsets.
+	var counted string
+	if info, err := metadata.CutCluster(archive.Rows(plan.Cut)); err == nil && info.Restored.Cut > 0 {
+		counted = "OFFSETS"
+	}
+
 	return &returning{
+		counted: counted,
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
 		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
 		Seconds: time.Since(began).Seconds(), hasMirrors: slices.ContainsFunc(plan.Topics, (*metadata.Topic).Mirrored),
