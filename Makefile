@@ -105,6 +105,8 @@ sim: ## the simulator alone: make sim SEEDS=100000
 	$(GO) test -timeout 24h -count=1 ./localstack/sim -run TestSeeds -args -sim.seeds=$(SEEDS)
 	$(GO) test -timeout 24h -count=1 ./localstack/sim -run 'TestMoves|TestTransactions|TestShares' -args -sim.shares=$$(($(SEEDS) / 10 + 24)) -sim.moves=$$(($(SEEDS) / 10 + 24)) -sim.transactions=$$(($(SEEDS) / 10 + 30))
 
+# The tests collect garbage seldom, so thousands of lives in one process would else take over 20 GB.
+lives: export GOMEMLIMIT = 6GiB
 lives: ## random histories of a cluster with restores, replays and recoveries, against what was acknowledged: make lives [SEEDS=2000] [SEED=n]
 	$(GO) test -timeout 24h -count=1 $(if $(SEED),-v) ./localstack/lives -args $(if $(SEED),-lives.first=$(SEED) -lives.seeds=1 -lives.copies=1 -lives.sites=1 -lives.manysites=1 -lives.steps,-lives.seeds=$(SEEDS) -lives.harmed=$$(($(SEEDS) / 100 + 1)) -lives.copies=$$(($(SEEDS) / 10 + 1)) -lives.sites=$$(($(SEEDS) / 10 + 1)) -lives.manysites=$$(($(SEEDS) / 4 + 1)))
 
