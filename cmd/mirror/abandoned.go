@@ -77,6 +77,11 @@ func (p *pair) findOpen(ctx context.Context, target *cluster) error {
 // checkNotAbortedHere fails if the source's first open transaction counts as aborted in the copy.
 // The target takes no further batch then, but a quiet partition has none to show that.
 func (p *pair) checkNotAbortedHere(ctx context.Context, target *cluster) error {
+	// The last stable offset is never below the log's start. Another transaction may begin there.
+	if p.from.start > 0 && p.stableInSource <= p.from.start {
+		return nil
+	}
+
 	first := &read{log: &p.to, offset: max(p.stableInSource, p.to.start), lastEpoch: -1, firstOnly: true}
 	target.fetchAt(ctx, readCommitted, []*read{first})
 

@@ -57,7 +57,7 @@ func (m *mirror) tryAbortOpen(ctx context.Context, topic string, leaderEpoch int
 			return refused(p.Err, p.ErrMessage)
 		}
 
-		place, next := logOf(&details, p.Partition), ends[topic][p.Partition].Offset
+		place, next := copyOf(&details, p.Partition), ends[topic][p.Partition].Offset
 		for _, producer := range p.ActiveProducers.Sorted() {
 			if producer.CurrentTxnStartOffset < 0 {
 				continue

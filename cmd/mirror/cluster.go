@@ -42,6 +42,8 @@ type log struct {
 	leader     int32
 	epoch      int32 // of the leader
 	start, end int64
+	// isCopy tells the target's. Its markers are as the mirror has written them, whatever a restore there has aborted.
+	isCopy bool
 }
 
 // is tells whether an answer is about l: newer versions name topics by id alone.
@@ -77,7 +79,7 @@ func (c *cluster) fetch(ctx context.Context, reads ...*read) {
 	c.fetchAt(ctx, 0, reads)
 
 	// Only at this level does a response say which transactions count as aborted.
-	doubtful := slices.DeleteFunc(slices.Clone(reads), func(r *read) bool { return !r.wasRestored() || !r.hasFormerCommit() })
+	doubtful := slices.DeleteFunc(slices.Clone(reads), func(r *read) bool { return r.isCopy || !r.wasRestored() || !r.hasFormerCommit() })
 	if len(doubtful) > 0 {
 		c.fetchAt(ctx, readCommitted, doubtful)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"golang.org/x/sync/errgroup"
 
 	"thermocline/ingest/mirrored"
 	"thermocline/wal/batch"
@@ -182,13 +183,26 @@ func (l *lane) findLasts(ctx context.Context) []*pair {
 		}
 		l.target.fetch(ctx, reads...)
 
+		// Each is compared with the source, which may be far away.
 		var again []*pair
+		var comparisons errgroup.Group
+		comparisons.SetLimit(stepsAtOnce)
+
+		goesOn := make([]bool, len(reads))
 		for i, r := range reads {
 			if p := unknown[i]; i > 0 && r.err == nil && len(r.batches) == 0 && r.offset < r.end { // The first is waited for.
 				again = append(again, p)
 			} else {
-				failed[p] = !l.findLast(ctx, p, r.batches...)
+				comparisons.Go(func() error {
+					goesOn[i] = l.findLast(ctx, p, r.batches...)
+					return nil
+				})
 			}
+		}
+		_ = comparisons.Wait() // The lane's troubles have their errors.
+
+		for i, p := range unknown[:len(reads)] {
+			failed[p] = !goesOn[i]
 		}
 		unknown = append(again, unknown[len(reads):]...)
 	}

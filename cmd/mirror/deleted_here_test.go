@@ -90,3 +90,22 @@ func TestNoCommandIsPrintedForAPartitionThatOnlyTheSourceHas(t *testing.T) {
 		t.Errorf("expected a warning of the partition, and no command, found %s", said)
 	}
 }
+
+func TestAGroupThatStandsBeforeAMarkerHasNothingToMiss(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+
+	producer := connect(t, s.source.raw.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("x")).raw
+	must(t, producer.BeginTransaction())
+	must(t, producer.ProduceSync(s.ctx, &kgo.Record{Topic: s.first}).FirstErr())
+	must(t, producer.EndTransaction(s.ctx, kgo.TryCommit))
+
+	must(t, s.commit(s.source, "all", member{}, s.first, copiedEnd+1))
+	must(t, s.commit(s.source, "nearly", member{}, s.first, copiedEnd))
+	s.cutOver(s.first)
+	trim(t, s.target, s.first, copiedEnd+2)
+
+	if said, _ := s.checksFor("all|nearly", ".*"); strings.Contains(said, `"all" has yet`) || !strings.Contains(said, `"nearly" has yet`) {
+		t.Errorf("expected a warning only of the group with an unread record, found %s", said)
+	}
+}

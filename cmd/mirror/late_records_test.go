@@ -1,7 +1,7 @@
 package mirror
 
 import (
-	"strings"
+	"fmt"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -45,8 +45,12 @@ func TestOnlyRecordsThatTheSourceStillHasAreNamedAsUnread(t *testing.T) {
 	pairs := movedPairs{"t": {0: {from: log{start: 50, end: 100}, to: log{start: 200, end: 200}}}}
 
 	for at, expected := range map[int64]string{10: "50 to 99", 70: "70 to 99", 100: ""} {
-		said := pairs.expired(kadm.Offset{Topic: "t", At: at})
-		if !strings.Contains(said, expected) || (said == "") != (expected == "") {
+		var said string
+		if first, end := (&movedGroup{}).deletedHere(kadm.Offset{Topic: "t", At: at}, pairs); first < end {
+			said = fmt.Sprintf("%d to %d", first, end-1)
+		}
+
+		if said != expected {
 			t.Errorf("from offset %d: expected %q, found %q", at, expected, said)
 		}
 	}

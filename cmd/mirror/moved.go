@@ -84,7 +84,7 @@ func (m *mirror) measureMoved(ctx context.Context, s *survey, topics []*topic) (
 				continue
 			}
 
-			p := &movedPair{from: logOf(&t.from, n), to: logOf(&t.to, n), lastCopiedEpoch: t.toConfig.lastCopiedEpoch(), absent: !listed}
+			p := &movedPair{from: logOf(&t.from, n), to: copyOf(&t.to, n), lastCopiedEpoch: t.toConfig.lastCopiedEpoch(), absent: !listed}
 			p.from.start, p.from.end = starts[t.name][n].Offset, end.Offset
 			p.to.start, p.to.end = kept[t.name][n].Offset, here.EndOffset
 			pairs = append(pairs, p)

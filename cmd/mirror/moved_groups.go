@@ -46,28 +46,22 @@ func (pairs movedPairs) translate(theirs kadm.Offset) (ours kadm.Offset, known b
 	return ours, known
 }
 
-// expired says which records a group has yet to read in the source, although they are deleted here. It is empty if there are none.
-func (pairs movedPairs) expired(theirs kadm.Offset) string {
-	p := pairs[theirs.Topic][theirs.Partition]
-	first, end := max(theirs.At, p.from.start), min(p.to.start, p.from.end)
-	if first >= end {
-		return ""
-	}
-	return fmt.Sprintf("has yet to read the offsets %d to %d of %s/%d, which are deleted here: unless it reads them in the source first, it misses them",
-		first, end-1, theirs.Topic, theirs.Partition)
-}
-
 // measureRead measures those of some topics in which a group has offsets in the source.
 // It follows the fetch of the offsets, so that none looks out of range because it is newer.
-func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, groups []movedGroup) movedPairs {
-	pairs := movedPairs{}
+func (m *mirror) measureRead(ctx context.Context, s *survey, topics []*topic, groups []movedGroup) (list []*movedPair) {
 	for some := range slices.Chunk(readBy(groups, topics), namesAtOnce) {
-		for _, p := range m.withoutOtherLogs(ctx, m.measureMoved(ctx, s, some)) {
-			if pairs[p.from.topic] == nil {
-				pairs[p.from.topic] = map[int32]*movedPair{}
-			}
-			pairs[p.from.topic][p.from.partition] = p
+		list = append(list, m.measureMoved(ctx, s, some)...)
+	}
+	return list
+}
+
+func byPlace(list []*movedPair) movedPairs {
+	pairs := movedPairs{}
+	for _, p := range list {
+		if pairs[p.from.topic] == nil {
+			pairs[p.from.topic] = map[int32]*movedPair{}
 		}
+		pairs[p.from.topic][p.from.partition] = p
 	}
 	return pairs
 }
@@ -125,14 +119,14 @@ func (m *mirror) checkMovedGroups(ctx context.Context, s *survey) {
 	}
 
 	unfinished := slices.DeleteFunc(slices.Clone(s.moved), func(t *topic) bool { return !stopped[t.name] })
-	pairs := m.measureRead(ctx, s, unfinished, groups)
+	pairs := byPlace(m.withoutOtherLogs(ctx, m.measureRead(ctx, s, unfinished, groups)))
 
 	for _, g := range groups {
 		// An offset in another topic tells nothing: it has no note, whether or not the group has read on.
 		own := slices.DeleteFunc(g.to.Sorted(), func(ours kadm.OffsetResponse) bool { return !stopped[ours.Topic] })
 		g.checkChanged(s, pairs, own)
 		g.checkDeleted(s, own)
-		m.nameExpired(&g, pairs)
+		m.nameExpired(ctx, &g, pairs)
 
 		for _, theirs := range g.onlyInSource() {
 			if wanted, known := pairs.translate(theirs); known && wanted.At != noOffset {
@@ -160,13 +154,16 @@ func (m *mirror) movedEarlier(ctx context.Context, leftOut []*topic) []*topic {
 // It does not refuse: without notes, such a group looks like one that has moved.
 func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, topics []*topic) {
 	aside := &survey{toFlags: m.target.flags}
-	pairs := m.measureRead(ctx, aside, topics, groups)
+	measured := m.measureRead(ctx, aside, topics, groups)
 	for _, err := range aside.first() {
 		m.say.once("warning: the groups' offsets are not compared in %v", err)
 	}
 
+	// Records are compared only where there is something to say. Else each stage would read all earlier ones.
+	pairs := byPlace(m.withoutOtherLogs(ctx, inDoubt(groups, byPlace(measured))))
+
 	for _, g := range groups {
-		m.nameExpired(&g, pairs)
+		m.nameExpired(ctx, &g, pairs)
 
 		commands := map[string]string{}
 		for _, theirs := range g.from.Sorted() {
@@ -183,19 +180,51 @@ func (m *mirror) nameUncopiedOffsets(ctx context.Context, groups []movedGroup, t
 	}
 }
 
+// inDoubt returns the partitions in which a group may lack its offset, or records.
+func inDoubt(groups []movedGroup, pairs movedPairs) []*movedPair {
+	doubtful := map[*movedPair]bool{}
+	for _, g := range groups {
+		for _, theirs := range g.from.Sorted() {
+			wanted, known := pairs.translate(theirs.Offset)
+			if first, end := g.deletedHere(theirs.Offset, pairs); first < end || known && g.mayLack(theirs.Offset, wanted, pairs) {
+				doubtful[pairs[theirs.Topic][theirs.Partition]] = true
+			}
+		}
+	}
+	return slices.Collect(maps.Keys(doubtful))
+}
+
+// deletedHere returns the offsets that follow a group's one in the source, and that only the source still has.
+// There are none for a group that has read on here.
+func (g *movedGroup) deletedHere(theirs kadm.Offset, pairs movedPairs) (first, end int64) {
+	wanted, known := pairs.translate(theirs)
+	if !known {
+		return 0, 0
+	}
+
+	ours, _ := g.to.Lookup(theirs.Topic, theirs.Partition)
+	if ours.At > theirs.At && !isCopy(ours.Offset, g.copies) && !g.mayLack(theirs, wanted, pairs) {
+		return 0, 0
+	}
+
+	p := pairs[theirs.Topic][theirs.Partition]
+	return max(theirs.At, p.from.start), min(p.to.start, p.from.end)
+}
+
 // nameExpired warns of what retention here has deleted before a group that is still in the source could read it.
-// No offset brings those records back, so the warning stays after any command that was printed.
-func (m *mirror) nameExpired(g *movedGroup, pairs movedPairs) {
+func (m *mirror) nameExpired(ctx context.Context, g *movedGroup, pairs movedPairs) {
+	const text = "warning: unless it has moved, group %q has yet to read the offsets %d to %d of %s/%d, which are deleted here: " +
+		"unless it reads them in the source first, it misses them"
+
 	for _, theirs := range g.from.Sorted() {
-		wanted, known := pairs.translate(theirs.Offset)
-		if !known {
+		first, end := g.deletedHere(theirs.Offset, pairs)
+		if first >= end {
 			continue
 		}
 
-		ours, _ := g.to.Lookup(theirs.Topic, theirs.Partition)
-		hasReadOn := ours.At > wanted.At && !isCopy(ours.Offset, g.copies) && !g.mayLack(theirs.Offset, wanted, pairs)
-		if missed := pairs.expired(theirs.Offset); missed != "" && !hasReadOn {
-			m.say.once("warning: unless it has moved, group %q %s", g.name, missed)
+		// A group that has read everything still stands before its last transaction's marker.
+		if unread, err := m.source.nextUnread(ctx, &pairs[theirs.Topic][theirs.Partition].from, first, end); unread != nil || err != nil {
+			m.say.once(text, g.name, first, end-1, theirs.Topic, theirs.Partition)
 		}
 	}
 }

@@ -206,7 +206,7 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 	}
 	for _, t := range topics {
 		for n := range int32(min(len(t.from.Partitions), len(t.to.Partitions))) {
-			p := &pair{from: logOf(&t.from, n), to: logOf(&t.to, n), compacted: t.fromConfig.compacts()}
+			p := &pair{from: logOf(&t.from, n), to: copyOf(&t.to, n), compacted: t.fromConfig.compacts()}
 			p.retentionBytes = t.fromConfig.limit("retention.bytes")
 			p.retentionMillis = t.fromConfig.limit("retention.ms")
 			p.tombstoneMillis = t.fromConfig.tombstoneMillis()
@@ -230,6 +230,12 @@ func (m *mirror) measure(ctx context.Context, s *survey, topics []*topic) {
 
 func logOf(t *kadm.TopicDetail, n int32) log {
 	return log{topic: t.Topic, id: t.ID, partition: n, leader: t.Partitions[n].Leader, epoch: t.Partitions[n].LeaderEpoch}
+}
+
+func copyOf(t *kadm.TopicDetail, n int32) log {
+	l := logOf(t, n)
+	l.isCopy = true
+	return l
 }
 
 // check tells why a copy cannot go on from where it ends.
