@@ -67,7 +67,7 @@ with --old-store when that store is back. It then lists what only the old site h
 	flags.BoolVar(&p.force, "force", false, "promote after a loss although a broker of the first site responds, or another copy was promoted")
 	flags.BoolVar(&p.dryRun, "dry-run", false, "change nothing: show how far each partition would go")
 	flags.BoolVar(&p.drill, "drill", false, "change nothing: start a throw-away cluster on the copy, and read all records")
-	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only the oldest and the newest records of each partition")
+	flags.BoolVar(&p.sampled, "sample", false, "with --drill, read only both ends of each partition, and the last half hour's uploads")
 	flags.DurationVar(&p.maxAge, "max-age", 25*time.Hour, "with --drill, the age of the copy from which the drill fails")
 	p.skip = restore.SkipAuto
 	flags.Var(&p.skip, "skip-offsets", "how many offsets each partition skips after a loss; "+skip.Default)
