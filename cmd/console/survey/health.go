@@ -242,7 +242,7 @@ func (c *Cluster) judgeStore() {
 	}
 	if damaged > 0 {
 		c.find(Critical, "store", fmt.Sprintf("objects in the store are missing or damaged (%d)", damaged),
-			"`thermocline scrub --dry-run` names them. Put damaged ones back from the store's backup. If the store was moved or replaced, "+mirrorRemedy)
+			"`thermocline scrub --dry-run` names them. If the whole store has come back empty, see that its disk is mounted. Put damaged ones back from the store's backup. If the store was moved or replaced, "+mirrorRemedy)
 	}
 	full := slices.ContainsFunc(c.Brokers, findsBucketFull)
 	if len(c.Store.FailsFor) == 0 && !full {
