@@ -88,10 +88,15 @@ func (p *pair) checkNotAbortedHere(ctx context.Context, target *cluster) error {
 	isOpenThere := func(t kmsg.FetchResponseTopicPartitionAbortedTransaction) bool {
 		return t.FirstOffset == p.stableInSource
 	}
-	if slices.ContainsFunc(first.aborted, isOpenThere) {
-		return stuck(fmt.Sprintf("the transaction that begins at offset %d is open in the source, and aborted here, as after a restore of the target: %s", p.stableInSource, startAnew))
+	if !slices.ContainsFunc(first.aborted, isOpenThere) {
+		return first.err
 	}
-	return first.err
+
+	// A forced cut-over that was stopped has another remedy.
+	if _, err := target.readLast(ctx, p); err != nil {
+		return err
+	}
+	return stuck(fmt.Sprintf("the transaction that begins at offset %d is open in the source, and aborted here, as after a restore of the target: %s", p.stableInSource, startAnew))
 }
 
 // abortAbandoned comes just before the topics open. Until then their logs have no free offset for a marker.

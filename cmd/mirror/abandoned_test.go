@@ -15,6 +15,7 @@ func abortingFrom(t *testing.T, first int64) *cluster {
 		fetch := req.(*kmsg.FetchRequest)
 
 		p := kmsg.NewFetchResponseTopicPartition()
+		p.RecordBatches = batchAt(14, 0, "last")
 		if fetch.IsolationLevel == readCommitted {
 			p.AbortedTransactions = []kmsg.FetchResponseTopicPartitionAbortedTransaction{{ProducerID: 7, FirstOffset: first}}
 		}
