@@ -1,10 +1,13 @@
 package metadata
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"thermocline/metadata/settings"
@@ -12,7 +15,7 @@ import (
 
 // A topic may inherit its retention from the brokers' files, which a restore does not bring back. Say the first site's
 // files keep records for ever, and the second site's lack that line. It would delete all but the last week at its start.
-// So checkpoints record such defaults, and a restored cluster begins with those that its own files would undercut.
+// So checkpoints record such defaults, and a restored cluster keeps those that its own files would undercut.
 
 // keyDefaults is a row that only checkpoints have: settings.Values.KeepingDefaults of their writer, as a JSON object.
 const keyDefaults = "defaults"
@@ -22,16 +25,10 @@ func WithDefaults(rows []Row, v *settings.Values) []Row {
 	return withRow(rows, Row{Key: keyDefaults, Value: encodeJSON(v.KeepingDefaults())})
 }
 
-// withRow returns sorted rows with one more, or with a new value for one.
+// withRow returns sorted rows with one more.
 func withRow(rows []Row, row Row) []Row {
-	at, found := slices.BinarySearchFunc(rows, row, func(a, b Row) int { return strings.Compare(a.Key, b.Key) })
-	if !found {
-		return slices.Insert(slices.Clip(rows), at, row)
-	}
-
-	rows = slices.Clone(rows)
-	rows[at] = row
-	return rows
+	at, _ := slices.BinarySearchFunc(rows, row, func(a, b Row) int { return strings.Compare(a.Key, b.Key) })
+	return slices.Insert(slices.Clip(rows), at, row)
 }
 
 // CutDefaults returns that row's text. A restore's own checkpoint has it in the cluster's row. It is empty for brokers before 0.4.0.
@@ -44,34 +41,90 @@ func CutDefaults(rows []Row) (string, error) {
 	return info.Restored.Defaults, err
 }
 
-// KeepDefaults sets the defaults of a checkpoint for all brokers, as far as a broker's file would undercut them.
-// It returns the rows with these settings, and the settings.
-func KeepDefaults(rows []Row, file map[string]string) (_ []Row, kept map[string]string, _ error) {
+// UndercutDefaults returns those of a checkpoint's defaults that KeepDefaults would set because of a broker's file.
+func UndercutDefaults(rows []Row, file map[string]string) (map[string]string, error) {
 	text, err := CutDefaults(rows)
-	if text == "" {
-		return rows, nil, err
+	if err != nil {
+		return nil, err
+	}
+	former, err := decodeDefaults(text)
+	if err != nil {
+		return nil, err
 	}
 
-	var former map[string]string
-	if err := json.Unmarshal([]byte(text), &former); err != nil {
-		return nil, nil, fmt.Errorf("the defaults of a checkpoint: expected a JSON object, found %.40q: %w", text, ErrCorrupt)
-	}
-
-	all, key := &DynamicConfig{Kind: BrokerConfig}, configKey(BrokerConfig, "")
-	if at := slices.IndexFunc(rows, func(r Row) bool { return r.Key == key }); at >= 0 {
+	all := &DynamicConfig{}
+	if at := slices.IndexFunc(rows, func(r Row) bool { return r.Key == configKey(BrokerConfig, "") }); at >= 0 {
 		if all, err = decodeConfig(rows[at]); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
+	return undercutByFile(former, all.Config, file), nil
+}
 
-	kept = settings.NewValues(nil, all.Config, file).Undercut(former)
-	if len(kept) == 0 {
-		return rows, nil, nil
+func decodeDefaults(text string) (former map[string]string, _ error) {
+	if text != "" && json.Unmarshal([]byte(text), &former) != nil {
+		return nil, fmt.Errorf("the defaults of a checkpoint: expected a JSON object, found %.40q: %w", text, ErrCorrupt)
+	}
+	return former, nil
+}
+
+// undercutByFile leaves out what is set for all brokers: that outranks the file, and somebody has meant it.
+func undercutByFile(former, all, file map[string]string) map[string]string {
+	undercut := settings.NewValues(nil, nil, file).Undercut(former)
+	for name := range all {
+		delete(undercut, name)
+	}
+	return undercut
+}
+
+// KeepDefaults keeps a broker that joins a restored cluster from removing records that the former brokers kept.
+// What its file would undercut is set for all brokers. What an earlier broker of its id has left, and would undercut too, is deleted.
+// It returns the former defaults that this has concerned.
+func KeepDefaults(ctx context.Context, s Store, restored Restoration, id BrokerID, file map[string]string) (map[string]string, error) {
+	former, err := decodeDefaults(restored.Defaults)
+	if err != nil || len(former) == 0 {
+		return nil, err
 	}
 
-	config := map[string]string{}
-	maps.Copy(config, all.Config)
-	maps.Copy(config, kept)
-	all.Config = config
-	return withRow(rows, Row{Key: key, Value: encodeConfig(all)}), kept, nil
+	kept := map[string]string{}
+	err = changeBrokerConfig(ctx, s, "", func(all map[string]string) {
+		undercut := undercutByFile(former, all, file)
+		maps.Copy(all, undercut)
+		maps.Copy(kept, undercut)
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	err = changeBrokerConfig(ctx, s, strconv.Itoa(int(id)), func(own map[string]string) {
+		for name, value := range settings.NewValues(own, nil, nil).Undercut(former) {
+			if _, isOwn := own[name]; isOwn {
+				delete(own, name)
+				kept[name] = value
+			}
+		}
+	})
+	return kept, err
+}
+
+// changeBrokerConfig has change edit a broker's config, or with an empty name that of all. Other brokers may do so meanwhile.
+func changeBrokerConfig(ctx context.Context, s Store, name string, change func(map[string]string)) error {
+	for range updateAttempts {
+		c, err := GetConfig(ctx, s, BrokerConfig, name)
+		if err != nil {
+			return err
+		}
+
+		changed := map[string]string{}
+		maps.Copy(changed, c.Config)
+		if change(changed); maps.Equal(changed, c.Config) {
+			return nil
+		}
+
+		c.Config = changed
+		if _, err := AlterConfig(ctx, s, c); !errors.Is(err, ErrFenced) {
+			return err
+		}
+	}
+	return fmt.Errorf("config of broker %q: it has changed %d times meanwhile: %w", name, updateAttempts, ErrFenced)
 }

@@ -1,10 +1,15 @@
 package broker
 
 import (
+	"context"
+	"errors"
+	"log/slog"
 	"maps"
+	"strings"
 	"testing"
 
 	"thermocline/metadata"
+	metadatamemory "thermocline/metadata/memory"
 	"thermocline/tiering/object/memory"
 )
 
@@ -39,4 +44,84 @@ func TestAPromotedSiteKeepsTheDefaultsThatItsFileWouldUndercut(t *testing.T) {
 			}
 		})
 	}
+}
+
+// secondSite returns a site for three brokers on a promoted copy of a cluster with some settings. It has no broker yet.
+func secondSite(t *testing.T, prepare func(*firstSite), settings ...string) *firstSite {
+	first := startFirstSite(t, 1, append(settings, "restore.age.ms", "1000")...)
+	prepare(first)
+
+	view := first.brokers[0].view
+	before := view.Cuts().Newest
+	first.must(createTopicAt(t, first.brokers[0], "t"))
+	first.must(view.WaitFor(t.Context(), func() bool { return len(view.Cuts().Shards) > 0 && view.Cuts().Newest > before }))
+
+	return &firstSite{t: t, meta: metadatamemory.New(), store: promotedCopy(t, first.store), size: 3}
+}
+
+func TestEachBrokerOfAPromotedSiteChecksItsOwnFile(t *testing.T) {
+	t.Parallel()
+	s := secondSite(t, func(*firstSite) {}, "log.retention.ms", "-1")
+
+	for _, file := range [][]string{{"log.retention.ms", "-1"}, nil} {
+		s.settings = append(file, "store.url", "file:///promoted")
+		s.addBroker()
+	}
+
+	if found := s.brokers[1].settings.Values().KeepingDefaults()["log.retention.ms"]; found != "-1" {
+		t.Errorf("the broker whose file lacks the line: expected no limit, found %s", found)
+	}
+}
+
+// Broker 1 of an earlier site had a retention of its own, which has meant nothing at the site since.
+func TestASettingOfAnEarlierBrokerUndercutsNothing(t *testing.T) {
+	t.Parallel()
+	s := secondSite(t, func(first *firstSite) {
+		own := metadata.DynamicConfig{Kind: metadata.BrokerConfig, Name: "2", Config: map[string]string{"log.retention.ms": "1000", "message.max.bytes": "5000"}}
+		_, err := metadata.AlterConfig(t.Context(), first.meta, own)
+		first.must(err)
+	})
+
+	s.settings = []string{"store.url", "file:///promoted"}
+	s.addBroker()
+	s.addBroker()
+
+	if found := s.brokers[1].view.Config(metadata.BrokerConfig, "2").Config; !maps.Equal(found, map[string]string{"message.max.bytes": "5000"}) {
+		t.Errorf("expected only the setting that removes no records, found %v", found)
+	}
+}
+
+func TestABrokerThatHasWaitedOnACopyFoundsNoClusterInAnEmptyStore(t *testing.T) {
+	t.Parallel()
+	first := startFirstSite(t, 1)
+	first.promotion(func() error { return nil })
+
+	o := markedOptions(t, first.copied)
+	for _, expected := range []string{"is a copy of cluster", "was a copy, and is empty now"} {
+		ctx, stop := context.WithCancel(t.Context())
+		o.Logger = slog.New(slog.NewTextHandler(stopAt{"waiting for a promotion", stop}, nil))
+
+		b, err := Start(ctx, o)
+		if err == nil {
+			err = errors.Join(errors.New("it has started"), b.Close())
+		}
+		if stop(); !strings.Contains(err.Error(), expected) {
+			t.Fatalf("expected %q, found %v", expected, err)
+		}
+
+		o.Uploads = memory.New(memory.Options{})
+	}
+}
+
+// stopAt is a log that ends a start at some words.
+type stopAt struct {
+	words string
+	stop  func()
+}
+
+func (s stopAt) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), s.words) {
+		s.stop()
+	}
+	return len(line), nil
 }

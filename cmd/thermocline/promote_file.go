@@ -23,9 +23,10 @@ func (p *promoting) warnOfFile(plan *restore.Plan, say func(format string, args 
 
 	warnOfSameID(&c, plan.Brokers, say)
 
-	_, kept, _ := metadata.KeepDefaults(archive.Rows(plan.Cut), c.Values()) // The brokers report rows that cannot be read.
+	kept, _ := metadata.UndercutDefaults(archive.Rows(plan.Cut), c.Values()) // The brokers report rows that cannot be read.
 	for _, name := range slices.Sorted(maps.Keys(kept)) {
-		say("WARNING: %s would remove records that the old site keeps. So its %s=%s is set for the cluster, until you change it with `thermocline cluster config`.", p.file, name, kept[name])
+		say("WARNING: %s would remove records that the old site keeps. If its broker runs 0.4.0 or later, it sets %s=%s for the cluster when it starts. "+
+			"`thermocline cluster config` changes that.", p.file, name, kept[name])
 	}
 }
 

@@ -34,16 +34,33 @@ const (
 // would take its member of the embedded etcd along, and the others would not learn why.
 // It waits for a store that is away as well. When ctx ends the error says what for.
 func Found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
-	return FoundWith(ctx, store, meta, proposed, nil, log)
+	return FoundAs(ctx, &Standby{}, store, meta, proposed, log)
 }
 
-// FoundWith is Found for a broker with the settings of its file. A restored cluster keeps the former one's defaults where those would remove more records.
-func FoundWith(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, file map[string]string, log *slog.Logger) (metadata.ClusterInfo, error) {
+// Standby is what a broker remembers of its store. Without that it would found a new cluster when a copy comes back
+// empty, and serve that one after the promotion.
+type Standby struct {
+	// HasWaited tells that the store has been a copy.
+	HasWaited bool
+	// Note, if set, records that for later starts.
+	Note func() error
+}
+
+// FoundAs is Found for a broker that may wait at a second site.
+func FoundAs(ctx context.Context, standby *Standby, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
 	tick := time.NewTicker(askAgain)
 	defer tick.Stop()
 	var said time.Time
 	for {
-		info, err := found(ctx, store, meta, proposed, file, log)
+		info, err := found(ctx, standby, store, meta, proposed, log)
+		if errors.Is(err, errStandby) && !standby.HasWaited {
+			if standby.HasWaited = true; standby.Note != nil {
+				if err := standby.Note(); err != nil {
+					return info, err
+				}
+			}
+		}
+
 		lost := errors.Is(err, marker.ErrOtherStore)
 		if !lost && !errors.Is(err, object.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return info, err
@@ -66,7 +83,7 @@ func FoundWith(ctx context.Context, store object.Store, meta metadata.Store, pro
 	}
 }
 
-func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, file map[string]string, log *slog.Logger) (metadata.ClusterInfo, error) {
+func found(ctx context.Context, standby *Standby, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
 	info, err := metadata.FindCluster(ctx, meta)
 	if !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
@@ -74,6 +91,10 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	within, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	cluster, unmarked, err := marker.Cluster(within, store)
+	if errors.Is(err, object.ErrNotFound) && standby.HasWaited {
+		return info, fmt.Errorf("store.url %s was a copy, and is empty now: see that its disk is mounted, or fill it with `thermocline store copy`. "+
+			"For a new cluster there, empty this broker's data directory: %w", store, errStandby)
+	}
 	if errors.Is(err, object.ErrNotFound) {
 		return metadata.EnsureCluster(ctx, meta, proposed)
 	}
@@ -105,17 +126,8 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	if err := claim(ctx, store, meta, c); err != nil {
 		return info, err
 	}
-
-	rows, kept, err := metadata.KeepDefaults(cutRows(c), file)
-	if err != nil {
-		return info, err
-	}
-	if len(kept) > 0 {
-		log.Warn("this broker's file would remove records that the former brokers kept, so their defaults are set for the cluster: `thermocline cluster config` changes them", "settings", kept)
-	}
-
 	log.Info("bootstrapping the restored cluster", "cluster", c.Cluster, "cut", c.Number)
-	return metadata.FoundRestored(ctx, meta, rows, pointers(c))
+	return metadata.FoundRestored(ctx, meta, cutRows(c), pointers(c))
 }
 
 // errStandby is why a broker at a second site waits.

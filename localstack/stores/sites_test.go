@@ -100,9 +100,9 @@ func (c *cluster) prepareFor(libraries []*library) {
 func (c *cluster) awaitMembers(libraries []*library) {
 	for _, l := range libraries {
 		must(c.o.T, faults.Until(within(c.o.T), l.driver+" has reached its coordinator", func() error {
-			var described struct{ Members []json.RawMessage }
+			var described []struct{ Members []json.RawMessage }
 			out, err := c.asAdmin("group", "describe", l.driver, "-o", "json").Output()
-			if err := errors.Join(err, json.Unmarshal(out, &described)); err != nil || len(described.Members) > 0 {
+			if err := errors.Join(err, json.Unmarshal(out, &described)); err != nil || len(described) == 1 && len(described[0].Members) > 0 {
 				return err
 			}
 			return errors.New("the group has no members")
