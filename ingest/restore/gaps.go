@@ -81,8 +81,8 @@ func (p *moment) findStranded(ctx context.Context, o *Options, s *Shard, later [
 
 	stranded := s.segments.where(func(n format.Name) bool {
 		sameLife := n.Number>>lifeBits == s.Stored>>lifeBits
-		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && (p.latest(o) || sameLife) &&
-			!(s.endsAtRecovery && recoveredSince(o, s, n))
+		leftOut := s.endsAtRecovery && recoveredSince(o, s, n)
+		return n.Number > s.Stored && !ofRestore(n) && !shard.LaterIncarnation(term, n.Term) && !leftOut && (p.latest(o) || sameLife)
 	})
 	if len(stranded) == 0 {
 		uploaded, err := p.uploadedLater(ctx, o, s)

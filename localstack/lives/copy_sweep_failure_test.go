@@ -28,7 +28,10 @@ func TestACopierThatMayNotDeleteClaimsNoRecovery(t *testing.T) {
 		go func() {
 			ended <- s.copier(restore.CopyOptions{To: to, Keep: 5 * time.Minute, Say: said.say}).Follow(ctx, nil)
 		}()
-		defer func() { stop(); <-ended }()
+		defer func() {
+			stop()
+			s.expect(<-ended, context.Canceled, "")
+		}()
 
 		s.pass(30 * time.Minute)
 		if !said.has("keeps what is older than --keep") || said.has("recovered") {
