@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -20,18 +21,34 @@ func (m *mirror) nameLeftOutGroups(ctx context.Context, s *survey) {
 	}
 	others := slices.DeleteFunc(listed.Groups(), func(name string) bool { return m.Groups.matches(name) || strings.HasPrefix(name, copiesPrefix) })
 
-	var readers []string
-	pairs := s.pairsByTopic()
-	for some := range slices.Chunk(others, namesAtOnce) {
-		for name, offsets := range m.source.FetchManyOffsets(ctx, some...) { // One that is refused is another application's.
-			if len(positions(pairs, offsets.Fetched, nil, nil)) > 0 {
-				readers = append(readers, name)
-			}
-		}
+	readers, unknown := m.source.groupsThatRead(ctx, others, s.pairsByTopic())
+	if names := slices.Sorted(maps.Keys(unknown)); len(names) > 0 {
+		m.say.once("warning: --groups %s leaves out %s whose offsets cannot be read, such as %q: %v",
+			shellWords([]string{m.Groups.text}), count(len(names), "group"), names[:min(len(names), mostNames)], unknown[names[0]])
 	}
 
 	if slices.Sort(readers); len(readers) > 0 {
 		m.say.once("warning: --groups %s leaves out %s with offsets in these topics, such as %q. A group that has not moved yet gets no offset after the cut-over",
 			shellWords([]string{m.Groups.text}), count(len(readers), "group"), readers[:min(len(readers), mostNames)])
 	}
+}
+
+// groupsThatRead returns those of some groups that have offsets in the partitions, and why that is unknown of others.
+// A group that the user may not describe is taken for another application's.
+func (c *cluster) groupsThatRead(ctx context.Context, groups []string, pairs map[string][]*pair) (readers []string, unknown map[string]error) {
+	unknown = map[string]error{}
+
+	for some := range slices.Chunk(groups, namesAtOnce) {
+		for name, offsets := range c.FetchManyOffsets(ctx, some...) {
+			err := fetchError(offsets)
+
+			switch {
+			case len(positions(pairs, offsets.Fetched, nil, nil)) > 0:
+				readers = append(readers, name)
+			case err != nil && !isDenied(err):
+				unknown[name] = err
+			}
+		}
+	}
+	return readers, unknown
 }

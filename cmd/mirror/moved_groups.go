@@ -223,7 +223,11 @@ func (m *mirror) nameExpired(ctx context.Context, g *movedGroup, pairs movedPair
 		}
 
 		// A group that has read everything still stands before its last transaction's marker.
-		if unread, err := m.source.nextUnread(ctx, &pairs[theirs.Topic][theirs.Partition].from, first, end); unread != nil || err != nil {
+		unread, err := m.source.nextUnread(ctx, &pairs[theirs.Topic][theirs.Partition].from, first, end)
+		if err != nil {
+			m.say.once("warning: group %q may have yet to read the offsets %d to %d of %s/%d, which are deleted here. The source cannot be read there: %v",
+				g.name, first, end-1, theirs.Topic, theirs.Partition, err)
+		} else if unread != nil {
 			m.say.once(text, g.name, first, end-1, theirs.Topic, theirs.Partition)
 		}
 	}

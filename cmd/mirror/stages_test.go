@@ -191,6 +191,19 @@ func TestALogThatCannotBeComparedGetsAWarning(t *testing.T) {
 	}
 }
 
+func TestALeftOutGroupWhoseOffsetsCannotBeReadIsNotPassedOver(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+
+	failing, cancel := context.WithCancel(s.ctx)
+	cancel()
+
+	readers, unknown := s.source.groupsThatRead(failing, []string{"billing"}, nil)
+	if len(readers) != 0 || unknown["billing"] == nil {
+		t.Errorf("expected the group with its error, found the readers %q and the errors %v", readers, unknown)
+	}
+}
+
 func TestTheGroupsThatAPatternLeavesOutAreNamedBeforeTheCutOver(t *testing.T) {
 	t.Parallel()
 	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
