@@ -19,7 +19,12 @@ func (p *promoting) warnOfFile(plan *restore.Plan, say func(format string, args 
 	if p.file == "" {
 		return
 	}
-	c, _ := config.Load(p.file, os.LookupEnv, nil) // A promotion needs only the store of that file.
+
+	// A promotion needs only the store of that file, and the broker may get more settings from its flags.
+	c, err := config.Load(p.file, os.LookupEnv, nil)
+	if err != nil {
+		say("WARNING: a broker would not start with %s alone: %v", p.file, err)
+	}
 
 	warnOfSameID(&c, plan.Brokers, say)
 

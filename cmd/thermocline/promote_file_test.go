@@ -1,8 +1,10 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"thermocline/ingest/restore"
@@ -18,16 +20,30 @@ func TestPromoteWarnsOfAnIDThatBothSitesHave(t *testing.T) {
 		"node.id: 2\nadvertised.listeners: PLAINTEXT://a2.test:9092":   false,
 		"node.id: 102\nadvertised.listeners: PLAINTEXT://b2.test:9092": false,
 	} {
-		var p promoting
-		p.file = filepath.Join(t.TempDir(), "broker.yaml")
-		if err := os.WriteFile(p.file, []byte(settings+"\nstore.url: file:///copy\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-
-		warned := false
-		p.warnOfFile(&restore.Plan{Cut: &format.Cut{}, Brokers: old}, func(string, ...any) { warned = true })
-		if warned != expected {
-			t.Errorf("%q: expected a warning: %v, found %v", settings, expected, warned)
+		if said := warningsOfFile(t, settings, old); strings.Contains(said, "both sites have") != expected {
+			t.Errorf("%q: expected a warning: %v, found %q", settings, expected, said)
 		}
 	}
+}
+
+func TestPromoteWarnsOfAFileWithWhichNoBrokerStarts(t *testing.T) {
+	const whole = "node.id: 102\ndata.dir: /data\netcd.endpoints: 127.0.0.1:2379"
+
+	if said := warningsOfFile(t, whole, nil); said != "" {
+		t.Errorf("expected no warning, found %q", said)
+	}
+	if said := warningsOfFile(t, whole+"\nlog.retention.hours: many", nil); !strings.Contains(said, "log.retention.hours") {
+		t.Errorf("expected a warning that names the setting, found %q", said)
+	}
+}
+
+func warningsOfFile(t *testing.T, settings string, old []*metadata.Broker) (said string) {
+	var p promoting
+	p.file = filepath.Join(t.TempDir(), "broker.yaml")
+	if err := os.WriteFile(p.file, []byte(settings+"\nstore.url: file:///copy\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	p.warnOfFile(&restore.Plan{Cut: &format.Cut{}, Brokers: old}, func(format string, args ...any) { said += fmt.Sprintf(format, args...) })
+	return said
 }
