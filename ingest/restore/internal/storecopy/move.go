@@ -235,10 +235,7 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	}
 	m.cluster = m.mark.Cluster
 
-	if err := checkIsNoCopy(ctx, m.o.From, m.cluster); err != nil {
-		return fmt.Errorf("the old store %s: %w", m.o.From, err)
-	}
-	if err := checkTakesWrites(ctx, m.o.From, m.cluster); err != nil {
+	if err := checkIsInUse(ctx, m.o.From, m.cluster); err != nil {
 		return fmt.Errorf("the old store %s: %w", m.o.From, err)
 	}
 	if err := m.checkMayPause(ctx); err != nil {
@@ -265,22 +262,8 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 	return m.awaitReady(ctx)
 }
 
-// checkTakesWrites refuses a site that was replaced, or is about to be. Its move could not end, nor be given up.
-func checkTakesWrites(ctx context.Context, store object.Store, cluster string) error {
-	newest, err := newestReadable(ctx, store, cluster)
-	if newest == nil {
-		return err
-	}
-
-	h, err := ReadHandover(ctx, store, cluster, newest.Owner)
-	if err == nil && h.Closes() {
-		return fmt.Errorf("its site takes no writes, because of a promotion of %s. Nothing was moved: move the store of the site that takes writes", h.Store)
-	}
-	return err
-}
-
-// checkIsNoCopy refuses a backup before a copy that may take days.
-func checkIsNoCopy(ctx context.Context, store object.Store, cluster string) error {
+// checkIsInUse refuses a backup, and a site that was replaced or is about to be. Their move could not end, nor be given up.
+func checkIsInUse(ctx context.Context, store object.Store, cluster string) error {
 	newest, err := newestReadable(ctx, store, cluster)
 	if newest == nil {
 		return err
@@ -290,8 +273,13 @@ func checkIsNoCopy(ctx context.Context, store object.Store, cluster string) erro
 	if point != nil {
 		return fmt.Errorf("expected the brokers' store.url, found a copy that `thermocline store copy` has made: %w", ErrRefused)
 	}
-	if lost(err) {
-		return nil
+	if err != nil && !lost(err) {
+		return err
+	}
+
+	h, err := ReadHandover(ctx, store, cluster, newest.Owner)
+	if err == nil && h.Closes() {
+		return fmt.Errorf("its site takes no writes, because of a promotion of %s. Nothing was moved: move the store of the site that takes writes", h.Store)
 	}
 	return err
 }
