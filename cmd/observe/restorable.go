@@ -47,7 +47,7 @@ func (b *Broker) storeCopy() *survey.Copy {
 		return nil
 	}
 
-	c := &survey.Copy{URL: seen.URL, Age: seen.Age.Seconds(), Failure: seen.Failure}
+	c := &survey.Copy{URL: seen.URL, Age: seen.Age.Seconds(), Failure: seen.Failure, Unswept: seen.Point.Unswept().Seconds()}
 	if seen.Point != nil {
 		c.Checkpoint = seen.Point.Checkpoint
 	}

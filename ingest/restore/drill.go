@@ -59,6 +59,9 @@ func (p *Plan) ReadRollbacks(ctx context.Context, store object.Store) (problems 
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" }), err
 }
 
+// Unswept is for how long the copier has failed to delete in the copy, or 0.
+func (p *Promotion) Unswept() time.Duration { return p.whole.Unswept() }
+
 // SourceIdle is for how long the source had no running cluster, as far as the copy knows. A copier
 // renews the copy's Age whether it has one or not.
 func (p *Promotion) SourceIdle() time.Duration {

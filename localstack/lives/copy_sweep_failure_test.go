@@ -38,10 +38,27 @@ func TestACopierThatMayNotDeleteClaimsNoRecovery(t *testing.T) {
 			s.failf("expected a warning and no recovery, found %q", said.lines)
 		}
 
+		s.pass(20 * time.Minute)
+		if unswept := s.unswept(); unswept < 30*time.Minute {
+			s.failf("expected that the copy tells of 30 minutes without deletions, found %v", unswept)
+		}
+
 		allowed.Store(true)
 		s.pass(10 * time.Minute)
 		if !said.has("deleting in the copy has recovered") {
 			s.failf("with the right to delete: expected a recovery, found %q", said.lines)
 		}
+		if unswept := s.unswept(); unswept != 0 {
+			s.failf("with the right to delete: expected that the copy tells of no failure, found one of %v", unswept)
+		}
 	})
+}
+
+// unswept is what the drill reads of the copier's failures to delete.
+func (s scene) unswept() time.Duration {
+	promotion := &restore.Promotion{Copy: s.to.Store, Say: func(string, ...any) {}}
+	_, err := promotion.Open(s.ctx)
+	s.must(err)
+
+	return promotion.Unswept()
 }

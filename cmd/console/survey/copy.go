@@ -17,6 +17,8 @@ type Copy struct {
 	Age float64 `json:"age_seconds"`
 	// Failure is why the last look has failed.
 	Failure string `json:"failure,omitempty"`
+	// Unswept is for how long the copier has failed to delete what is older than its --keep.
+	Unswept float64 `json:"unswept_seconds,omitempty"`
 }
 
 // Handover says that a second site takes the cluster's place, so that this one refuses writes.
@@ -78,9 +80,14 @@ func (c *Copy) Summary() string {
 
 func (c *Cluster) judgeCopy() {
 	seen := c.Restore.Copy
-	if seen == nil || seen.Age < staleCopy.Seconds() {
-		return
+
+	switch {
+	case seen == nil:
+	case seen.Age >= staleCopy.Seconds():
+		c.find(Warning, "store", "the store's copy is out of date: "+seen.Summary(),
+			"See that `thermocline store copy --follow` runs, and read its log. While it does not, nothing new is backed up, and nothing in the copy is erased.")
+	case seen.Unswept > 0:
+		c.find(Warning, "store", fmt.Sprintf("the copy %s grows, and keeps erased records: the copier has failed to delete there for %s", seen.URL, Span(seen.Unswept)),
+			"The log of `thermocline store copy` says why. Its keys need the right to delete, and the bucket must not lock objects.")
 	}
-	c.find(Warning, "store", "the store's copy is out of date: "+seen.Summary(),
-		"See that `thermocline store copy --follow` runs, and read its log. While it does not, nothing new is backed up, and nothing in the copy is erased.")
 }

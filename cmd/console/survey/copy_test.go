@@ -42,3 +42,13 @@ func TestAHandoverThatCannotBeReadIsNamed(t *testing.T) {
 		t.Errorf("expected %v, found %v", expected, c.Findings[0])
 	}
 }
+
+func TestAFreshCopyThatCannotDeleteIsAFinding(t *testing.T) {
+	var cluster Cluster
+	cluster.Restore.Copy = &Copy{URL: "u", Checkpoint: 9, Age: 70, Unswept: 3600}
+	cluster.judgeCopy()
+
+	if len(cluster.Findings) != 1 || !strings.Contains(cluster.Findings[0].What, "keeps erased records") {
+		t.Errorf("expected a finding about erased records, found %+v", cluster.Findings)
+	}
+}

@@ -241,7 +241,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 	if r.last == nil || c.o.Promoting {
 		return news, nil
 	}
-	if err := c.sweep(ctx, len(r.fresh) > 0); err != nil {
+	if err := c.sweepAndRecord(ctx, len(r.fresh) > 0); err != nil {
 		return news, fmt.Errorf("%w: %w", errNotSwept, err)
 	}
 	return news, nil

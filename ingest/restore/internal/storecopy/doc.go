@@ -107,6 +107,7 @@
 //	   "since":380,                     no checkpoint was left out from this one on
 //	   "recent_ms":1800000,             of those, the copy has all that were the newest so long before checkpoint_at
 //	   "keep_ms":86400000,              the copier's Options.Keep, which outlasts a promotion
+//	   "unswept_since":"…",             only while deleting fails: since when, by the copier's clock
 //	   "shards":{"1":{
 //	     "index":90210,                 the last Raft index up to which no segment is missing
 //	     "term":7,                      the Raft term of the shard's snapshot in that checkpoint

@@ -54,6 +54,16 @@ type Point struct {
 	RecentMilli int64  `json:"recent_ms,omitempty"`
 	// KeepMilli is the copier's Options.Keep, which outlasts a promotion. A copier of 0.3.0 leaves it out.
 	KeepMilli int64 `json:"keep_ms,omitempty"`
+	// UnsweptSince is set while the copier fails to delete what is older than that. A copier of 0.3.0 leaves it out.
+	UnsweptSince time.Time `json:"unswept_since,omitzero"`
+}
+
+// Unswept is for how long the copier has failed to delete. It is 0 until two more sweeps were due, so that a short outage does not count.
+func (p *Point) Unswept() time.Duration {
+	if p == nil || p.UnsweptSince.IsZero() || time.Since(p.UnsweptSince) < 2*sweepEvery {
+		return 0
+	}
+	return time.Since(p.UnsweptSince)
 }
 
 // Reach is how far the copy has a shard's segments.

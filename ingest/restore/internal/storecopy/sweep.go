@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,8 @@ type sweeper struct {
 	snapshots map[format.Name]bool
 	// left are the shards that the sweep has not come to.
 	left []uint32
-	// failed tells that no sweep has ended well since one has failed.
-	failed bool
+	// failed tells that no sweep has ended well since one has failed, and incomplete that the current one has failed.
+	failed, incomplete bool
 }
 
 // errNotSwept means that a round has copied all, and has failed afterwards.
@@ -53,14 +54,40 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 		return nil
 	}
 
+	if len(c.sweeper.left) == 0 {
+		c.sweeper.incomplete = false
+	}
 	if err := c.sweepOn(ctx, began); err != nil {
-		c.sweeper.failed = true
+		c.sweeper.failed, c.sweeper.incomplete = true, true
 		return err
 	}
-	if due && len(c.sweeper.left) == 0 {
-		c.sweeper.failed = false
+
+	if len(c.sweeper.left) == 0 {
+		c.sweeper.failed = c.sweeper.incomplete
 	}
 	return nil
+}
+
+// sweepAndRecord sweeps, and records in the state whether that fails. Brokers and the drill cannot read the copier's log.
+func (c *Copier) sweepAndRecord(ctx context.Context, newCheckpoint bool) error {
+	recorded := !c.state.Newest().UnsweptSince.IsZero()
+	c.sweeper.failed = c.sweeper.failed || recorded
+
+	swept := c.sweep(ctx, newCheckpoint)
+	if c.sweeper.failed == recorded || errors.Is(swept, ErrRefused) {
+		return swept
+	}
+
+	c.state.Newest().UnsweptSince = time.Time{}
+	if c.sweeper.failed {
+		c.state.Newest().UnsweptSince = time.Now().UTC()
+	}
+
+	err := c.guard(ctx)
+	if err == nil {
+		err = c.publish(ctx, c.state)
+	}
+	return cmp.Or(swept, err)
 }
 
 // sweepOn begins a sweep, or goes on with the shards that the last round has left.
