@@ -51,6 +51,8 @@ type FollowerOptions struct {
 // the pause, and a broker leaves a pause only for a later step, also when it starts again.
 type Follower struct {
 	o FollowerOptions
+	// wanted has an element while a request waits for the next look.
+	wanted chan struct{}
 
 	mu sync.Mutex
 	// looked is closed and replaced after each look.
@@ -66,7 +68,9 @@ type Follower struct {
 }
 
 // NewFollower returns a Follower that holds all requests back until Run has looked.
-func NewFollower(o FollowerOptions) *Follower { return &Follower{o: o, looked: make(chan struct{})} }
+func NewFollower(o FollowerOptions) *Follower {
+	return &Follower{o: o, wanted: make(chan struct{}, 1), looked: make(chan struct{})}
+}
 
 // Position returns where the broker stands, or nil for a nil Follower.
 func (f *Follower) Position() *Position {
@@ -117,7 +121,7 @@ func (f *Follower) Run(ctx context.Context) {
 		work.Go(func() { f.checkNext(ctx) })
 	}
 
-	for pause := time.Duration(0); sleep.For(ctx, pause); {
+	for pause := time.Duration(0); f.rest(ctx, pause); {
 		err := f.look(ctx)
 
 		f.mu.Lock()
@@ -139,6 +143,18 @@ func (f *Follower) Run(ctx context.Context) {
 			pause = lookSoon
 		}
 	}
+}
+
+// rest waits between two looks, unless a request needs one. It returns false once ctx has ended.
+func (f *Follower) rest(ctx context.Context, pause time.Duration) bool {
+	if pause > 0 {
+		select {
+		case <-time.After(pause):
+		case <-f.wanted:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // holdsBack tells whether requests must wait. The caller holds mu.
@@ -297,6 +313,11 @@ func (f *Follower) awaitLook(ctx context.Context) {
 		f.mu.Unlock()
 		if arrived {
 			return
+		}
+
+		select {
+		case f.wanted <- struct{}{}:
+		default:
 		}
 
 		select {
