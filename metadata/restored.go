@@ -222,6 +222,15 @@ func EnsureFounding(ctx context.Context, s Store, proposed string) (string, erro
 	return "", fmt.Errorf("bootstrapping: row came and went %d times: %w", updateAttempts, ErrFenced)
 }
 
+// HasFounding tells whether EnsureFounding was called: this metadata store is then meant for a cluster that returns from its bucket.
+func HasFounding(ctx context.Context, s Store) (bool, error) {
+	_, err := s.Get(ctx, keyFounding)
+	if errors.Is(err, ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // FoundRestored founds a cluster from RestoredRows and the snapshots of its shards, the
 // cluster's own row last: so it is there as a whole or not at all. Several brokers may
 // do it at the same time, and do it again after one that was cut short.

@@ -281,14 +281,13 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 		return "", err // what else keeps it from being this broker passes, or registration says it
 	}
 
-	standby := &restore.Standby{HasWaited: datadir.HasWaited(b.cfg.DataDir), Note: func() error { return datadir.NoteWaiting(b.cfg.DataDir) }}
 	var info metadata.ClusterInfo
 	err = metadata.Retry(ctx, b.log, func(ctx context.Context) (err error) {
 		proposed := metadata.ClusterInfo{ID: newClusterID(), Created: time.Now(), Owner: rand.Text()}
 		if b.ownStore() {
 			info, err = metadata.EnsureCluster(ctx, b.store, proposed)
 		} else {
-			info, err = restore.FoundAs(ctx, standby, objects, b.store, proposed, b.log)
+			info, err = restore.Found(ctx, objects, b.store, proposed, b.log)
 		}
 		return err
 	})

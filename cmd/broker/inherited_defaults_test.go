@@ -91,7 +91,7 @@ func TestASettingOfAnEarlierBrokerUndercutsNothing(t *testing.T) {
 	}
 }
 
-func TestABrokerThatHasWaitedOnACopyFoundsNoClusterInAnEmptyStore(t *testing.T) {
+func TestASiteThatHasWaitedOnACopyFoundsNoClusterInAnEmptyStore(t *testing.T) {
 	t.Parallel()
 	first := startFirstSite(t, 1)
 	first.promotion(func() error { return nil })
@@ -109,7 +109,8 @@ func TestABrokerThatHasWaitedOnACopyFoundsNoClusterInAnEmptyStore(t *testing.T) 
 			t.Fatalf("expected %q, found %v", expected, err)
 		}
 
-		o.Uploads = memory.New(memory.Options{})
+		// Another broker of the site, or this one with a new disk.
+		o.Uploads, o.Config.DataDir = memory.New(memory.Options{}), t.TempDir()
 	}
 }
 

@@ -14,7 +14,6 @@
 //	stopped.txt       the token of a clean stop (package witness)
 //	leases.bin        until when no leader has gone on without it unrecorded (package lease)
 //	store-url         where the cluster's store was last found
-//	standby           empty; the broker has waited on a copy, and founds no new cluster
 //	etcd-members.json the members of the embedded etcd, as last known (package embedded)
 //	cache/            copies of what is in the store, with cold.disk.bytes (package index)
 //	wal/              the log (package wal) and the shards' snapshots

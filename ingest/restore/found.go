@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -34,33 +35,11 @@ const (
 // would take its member of the embedded etcd along, and the others would not learn why.
 // It waits for a store that is away as well. When ctx ends the error says what for.
 func Found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
-	return FoundAs(ctx, &Standby{}, store, meta, proposed, log)
-}
-
-// Standby is what a broker remembers of its store. Without that it would found a new cluster when a copy comes back
-// empty, and serve that one after the promotion.
-type Standby struct {
-	// HasWaited tells that the store has been a copy.
-	HasWaited bool
-	// Note, if set, records that for later starts.
-	Note func() error
-}
-
-// FoundAs is Found for a broker that may wait at a second site.
-func FoundAs(ctx context.Context, standby *Standby, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
 	tick := time.NewTicker(askAgain)
 	defer tick.Stop()
 	var said time.Time
 	for {
-		info, err := found(ctx, standby, store, meta, proposed, log)
-		if errors.Is(err, errStandby) && !standby.HasWaited {
-			if standby.HasWaited = true; standby.Note != nil {
-				if err := standby.Note(); err != nil {
-					return info, err
-				}
-			}
-		}
-
+		info, err := found(ctx, store, meta, proposed, log)
 		lost := errors.Is(err, marker.ErrOtherStore)
 		if !lost && !errors.Is(err, object.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return info, err
@@ -83,7 +62,7 @@ func FoundAs(ctx context.Context, standby *Standby, store object.Store, meta met
 	}
 }
 
-func found(ctx context.Context, standby *Standby, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
+func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
 	info, err := metadata.FindCluster(ctx, meta)
 	if !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
@@ -91,9 +70,10 @@ func found(ctx context.Context, standby *Standby, store object.Store, meta metad
 	within, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	cluster, unmarked, err := marker.Cluster(within, store)
-	if errors.Is(err, object.ErrNotFound) && standby.HasWaited {
-		return info, fmt.Errorf("store.url %s was a copy, and is empty now: see that its disk is mounted, or fill it with `thermocline store copy`. "+
-			"For a new cluster there, empty this broker's data directory: %w", store, errStandby)
+	if errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrNoBucket) {
+		if err := checkAwaitsNone(ctx, store, meta); err != nil {
+			return info, err
+		}
 	}
 	if errors.Is(err, object.ErrNotFound) {
 		return metadata.EnsureCluster(ctx, meta, proposed)
@@ -108,7 +88,8 @@ func found(ctx context.Context, standby *Standby, store object.Store, meta metad
 
 	// A second site asks every second, for years. The head tells a copy, and the rows can have megabytes.
 	if err := checkOwnSite(ctx, store, cluster, nil); errors.Is(err, errStandby) {
-		return info, err
+		_, unnoted := metadata.EnsureFounding(ctx, meta, rand.Text()) // for checkAwaitsNone
+		return info, cmp.Or(unnoted, err)
 	}
 
 	c, err := ready(ctx, store, cluster)
@@ -128,6 +109,17 @@ func found(ctx context.Context, standby *Standby, store object.Store, meta metad
 	}
 	log.Info("bootstrapping the restored cluster", "cluster", c.Cluster, "cut", c.Number)
 	return metadata.FoundRestored(ctx, meta, cutRows(c), pointers(c))
+}
+
+// checkAwaitsNone fails if any broker of this etcd has waited on a copy. When that copy comes back empty,
+// they would else found a new cluster, and serve that one after the promotion.
+func checkAwaitsNone(ctx context.Context, store object.Store, meta metadata.Store) error {
+	awaits, err := metadata.HasFounding(ctx, meta)
+	if !awaits {
+		return err
+	}
+	return fmt.Errorf("store.url %s was a copy, and is empty now: see that its disk is mounted, or fill it with `thermocline store copy`. "+
+		"For a new cluster there, empty the data directories of all brokers here. With an etcd of your own, choose another etcd.prefix too: %w", store, errStandby)
 }
 
 // errStandby is why a broker at a second site waits.
