@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"thermocline/cmd/cli"
 	"thermocline/cmd/internal/skip"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -175,6 +176,9 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	}
 
 	plan, partitions, err := promotion.Planned(cmd.Context(), p.timeout)
+	if cutShort(cmd.Context(), err) { // The error says which site takes writes now.
+		return cli.Interrupted{Cause: fmt.Errorf("interrupted: %w", err)}
+	}
 	if err != nil {
 		return err
 	}
