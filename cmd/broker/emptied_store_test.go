@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +16,7 @@ import (
 	"thermocline/ingest/replay"
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 )
@@ -109,15 +112,54 @@ func TestTheAdviceForAStoreThatIsLostForGoodLetsUploadsGoOn(t *testing.T) {
 
 	store.disk.Store(memory.New(memory.Options{}))
 	s.produce()
-	_, line, _ := strings.Cut(s.awaitRefusal(), "as this one line, ")
 
-	body := []byte(line + "\n")
-	s.must(store.Put(t.Context(), format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
-	s.awaitUploaded()
-
-	if found, err := format.DecodeMarker(body); err != nil || found.ID == "" {
-		t.Errorf("expected a marker with the store's id, found %q: %v", body, err)
+	ids := regexp.MustCompile("--cluster=(\\S+) --store-id=(\\w+)`").FindStringSubmatch(s.awaitRefusal())
+	if ids == nil {
+		t.Fatalf("expected a command with two ids, found %q", s.awaitRefusal())
 	}
+
+	s.must(marker.Create(t.Context(), store, format.Marker{Cluster: ids[1], ID: ids[2]}))
+	s.awaitUploaded()
+}
+
+func TestAMarkerThatOthersPutIntoAnEmptiedStoreConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+	own, err := marker.Read(t.Context(), store)
+	s.must(err)
+
+	key := format.KindSegment.Folder().In(own.Cluster) + "0"
+	for writer, objects := range map[string]map[string][]byte{
+		"a new cluster":           {format.MarkerKey: format.Marker{Cluster: "new", ID: own.ID}.Encode()},
+		"a broker without a mark": {format.MarkerKey: format.Marker{Cluster: own.Cluster, ID: "other"}.Encode()},
+		"a former site's copier":  {format.MarkerKey: own.Encode(), format.FolderCopyState.In(own.Cluster): []byte("{}")},
+	} {
+		disk := memory.New(memory.Options{})
+		for key, body := range objects {
+			s.must(disk.Put(t.Context(), key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)}))
+		}
+		store.disk.Store(disk)
+
+		err := s.brokers[0].uploads.Put(t.Context(), key, strings.NewReader(""), object.PutOptions{})
+		if !errors.Is(err, object.ErrUnavailable) {
+			t.Errorf("after %s: expected an outage, found %v", writer, err)
+		}
+	}
+}
+
+// A promoted store has its copier's state for good, so its marker does not count.
+func TestAPromotedStoreTakesUploadsAfterTheLossOfItsSnapshots(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+	cluster := s.brokers[0].view.Cluster().Info.ID
+
+	s.must(store.Put(t.Context(), format.FolderCopyState.In(cluster), strings.NewReader(""), object.PutOptions{}))
+	snapshots := slices.DeleteFunc(store.disk.Load().Keys(), func(key string) bool { return format.LayoutOf(key).Folder != format.KindSnapshot.Folder() })
+	_, err := store.Delete(t.Context(), snapshots)
+	s.must(err)
+
+	s.produce()
+	s.awaitUploaded()
 }
 
 func TestTheLossOfTheMarkerAloneStopsNoUpload(t *testing.T) {

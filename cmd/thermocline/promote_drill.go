@@ -91,6 +91,7 @@ func (p *promoting) runDrill(cmd *cobra.Command, promotion *restore.Promotion) e
 			"see that the cluster runs, and that --from of the copier names its store", idle.Round(time.Second), p.maxAge))
 	}
 
+	restore.WarnOfCopyBucket(ctx, promotion.Copy, promotion.Say)
 	if unswept := promotion.Unswept(); unswept > 0 {
 		promotion.Say("WARNING: the copier has failed to delete for %v, so the copy grows, and keeps erased records. Its log says why", unswept.Round(time.Minute))
 	}

@@ -23,7 +23,7 @@ import (
 // storeCommand works on an object store without a cluster.
 func storeCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "store", Short: "Check an object store, or copy or move a cluster's"}
-	cmd.AddCommand(storeCheck(), storeCopy(), storeMove())
+	cmd.AddCommand(storeCheck(), storeCopy(), storeMove(), storeMark())
 	return cmd
 }
 

@@ -149,6 +149,7 @@ func (c *copying) run(cmd *cobra.Command) (err error) {
 	log := &copyLog{out: cmd.ErrOrStderr()}
 	o.Say = log.say
 	if c.verify {
+		restore.WarnOfCopyBucket(ctx, o.To, o.Say)
 		return c.runVerify(cmd, restore.NewCopier(o))
 	}
 

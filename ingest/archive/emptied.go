@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -38,23 +39,79 @@ func (g *Guarded) putConfirmed(ctx context.Context, key string, body object.Body
 	return err
 }
 
-// confirmStore returns an outage of op, unless the store has its marker or the newest checkpoint.
-// Either is enough, so that the loss of one object stops no upload.
+// confirmStore returns an outage of op, unless the store shows that it is the one that the cluster has used.
 func (g *Guarded) confirmStore(ctx context.Context, op, key string) error {
-	_, why := g.Store.Head(ctx, format.MarkerKey)
-	if errors.Is(why, object.ErrNotFound) && g.View != nil && g.View.Cuts().Newest > 0 {
-		_, why = g.Store.Head(ctx, format.CutKey(g.View.Cluster().Info.ID, g.View.Cuts().Newest))
+	// Any sign is enough, so that the loss of one object stops no upload. The first takes one request.
+	for _, sign := range []func(context.Context) (bool, error){g.hasSnapshot, g.hasOwnMarker, g.hasOwnCheckpoint} {
+		found, err := sign(ctx)
+		if err != nil {
+			// The cause is not wrapped, since the object that has failed is not the one at key.
+			return object.NewError(op, key, object.ErrUnavailable, errors.New(err.Error()))
+		}
+		if found {
+			g.emptied.Store(false)
+			return nil
+		}
 	}
 
-	switch {
-	case why == nil, errors.Is(why, object.ErrCorrupt):
-		g.emptied.Store(false)
-		return nil
-	case errors.Is(why, object.ErrNotFound):
-		g.emptied.Store(true)
-		why = g.Marker.Emptied()
+	g.emptied.Store(true)
+	return object.NewError(op, key, object.ErrUnavailable, g.Marker.Emptied())
+}
+
+// hasSnapshot looks for one shard's newest snapshot. Its name is random, so no other cluster or site has it.
+func (g *Guarded) hasSnapshot(ctx context.Context) (bool, error) {
+	if g.View == nil {
+		return false, nil
 	}
 
-	// The cause is not wrapped, since the object that is missing is not the one at key.
-	return object.NewError(op, key, object.ErrUnavailable, errors.New(why.Error()))
+	cluster := g.View.Cluster()
+	for _, s := range cluster.Shards {
+		if newest, ok := g.View.SnapshotPointer(s.ID); ok {
+			return g.has(ctx, format.ObjectKey(cluster.Info.ID, newest.Object))
+		}
+	}
+	return false, nil
+}
+
+// hasOwnMarker does not count the marker of a copy. All sites of a cluster have the same one,
+// and a former site's copier that still runs would put it into a promoted store that is back empty.
+func (g *Guarded) hasOwnMarker(ctx context.Context) (bool, error) {
+	found, err := marker.Read(ctx, g.Store)
+	if marker.Unreadable(err) { // An emptied store has no damaged one.
+		return !errors.Is(err, object.ErrNotFound), nil
+	}
+	if err != nil || !g.Marker.Matches(found) {
+		return false, err
+	}
+
+	copied, err := g.has(ctx, format.FolderCopyState.In(found.Cluster))
+	return !copied, err
+}
+
+// hasOwnCheckpoint tells whether this incarnation of the cluster has written the store's newest checkpoint.
+func (g *Guarded) hasOwnCheckpoint(ctx context.Context) (bool, error) {
+	if g.View == nil {
+		return false, nil
+	}
+	own := g.View.Cluster().Info
+
+	checkpoints, err := Cuts(ctx, g.Store, own.ID)
+	if err != nil || len(checkpoints) == 0 {
+		return false, err
+	}
+
+	newest, err := readHead(ctx, g.Store, own.ID, checkpoints[0])
+	return err == nil && newest.Owner == own.Owner, err
+}
+
+// has counts a damaged object too.
+func (g *Guarded) has(ctx context.Context, key string) (bool, error) {
+	switch _, err := g.Store.Head(ctx, key); {
+	case err == nil, errors.Is(err, object.ErrCorrupt):
+		return true, nil
+	case errors.Is(err, object.ErrNotFound):
+		return false, nil
+	default:
+		return false, err
+	}
 }

@@ -52,7 +52,7 @@ func TestAnEmptiedStoreGetsNothingThatIsReadBack(t *testing.T) {
 
 func TestAnObjectIsTakenBackIfTheStoreIsEmptiedDuringItsPut(t *testing.T) {
 	guarded, link, disk := emptiedStore()
-	if err := putInto(t, disk, format.MarkerKey); err != nil {
+	if err := marker.Write(t.Context(), disk, format.Marker{Cluster: "c", ID: "s"}); err != nil {
 		t.Fatal(err)
 	}
 	link.SetHook(func(op faulty.Op) (err error) {
@@ -88,7 +88,7 @@ func TestNothingIsSentToAnEmptiedStoreUntilItsObjectsAreBack(t *testing.T) {
 		t.Errorf("expected only the first PUT, found %d PUTs and %d deletions", puts, deletions)
 	}
 
-	marked := putInto(t, disk, format.MarkerKey)
+	marked := marker.Write(t.Context(), disk, format.Marker{Cluster: "c", ID: "s"})
 	_, err = guarded.Delete(t.Context(), []string{"c/erased"})
 	if err := errors.Join(marked, err, putInto(t, guarded, segmentKey(2))); err != nil {
 		t.Errorf("with the marker: expected no error, found %v", err)

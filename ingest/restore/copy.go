@@ -62,6 +62,8 @@ var (
 	FenceOf = storecopy.FenceOf
 	// OpenReadOnly opens a store without writing to it.
 	OpenReadOnly = storecopy.OpenReadOnly
+	// WarnOfCopyBucket tells what in a bucket's configuration harms a copy.
+	WarnOfCopyBucket = storecopy.WarnOfBucket
 	// CopyStateKey is the key of a copy's CopyState.
 	CopyStateKey = storecopy.StateKey
 	// PromotedKey is the key of the object that ends a copier.

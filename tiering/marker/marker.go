@@ -271,8 +271,7 @@ func Read(ctx context.Context, store object.Store) (format.Marker, error) {
 // create makes the marker, unless another broker is first, and returns the one
 // that is there.
 func (m *Marker) create(ctx context.Context) (format.Marker, error) {
-	body := format.Marker{Cluster: m.cluster, ID: rand.Text()}.Encode()
-	err := m.store.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)})
+	err := Create(ctx, m.store, format.Marker{Cluster: m.cluster, ID: rand.Text()})
 	if err != nil && !errors.Is(err, object.ErrExists) {
 		return format.Marker{}, err
 	}
@@ -283,15 +282,28 @@ func (m *Marker) lacks(known string) error {
 	return fmt.Errorf("the store at %s lacks this cluster's %s: is store.url the same as on the other brokers? Set it to theirs and start again. "+
 		"If this is a new cluster that shares its etcd with another, give it an etcd.prefix of its own instead. "+
 		"If the store has come back empty, see that its disk is mounted. "+
-		"If the objects were moved here, %s belongs to them: it is one line, %s: %w",
-		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known}.Encode()), ErrOtherStore)
+		"If the objects were moved here, %s belongs to them: it is one line, %s, which %s writes: %w",
+		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known}.Encode()), m.markCommand(known), ErrOtherStore)
 }
 
 // Emptied says what to do about a store that was the cluster's, and shows none of its objects now.
 func (m *Marker) Emptied() error {
 	return fmt.Errorf("the store at %s has come back without this cluster's objects, so records are kept in the log: see that its disk is mounted. "+
-		"Only if the objects are lost for good, go on without them by writing %s as this one line, %s",
-		m.store, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: m.id}.Encode()))
+		"Only if the objects are lost for good, go on without them: %s", m.store, m.markCommand(m.id))
+}
+
+func (m *Marker) markCommand(id string) string {
+	return fmt.Sprintf("`thermocline store mark --config FILE --cluster=%s --store-id=%s`", m.cluster, id)
+}
+
+// Matches tells whether a marker is that of the cluster's store. Until the store is known, the cluster's id is enough.
+func (m *Marker) Matches(found format.Marker) bool {
+	select {
+	case <-m.known:
+		return found.Cluster == m.cluster && (m.id == "" || found.ID == m.id)
+	default:
+		return found.Cluster == m.cluster
+	}
 }
 
 func (m *Marker) foreign(found format.Marker) error {

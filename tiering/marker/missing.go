@@ -111,6 +111,12 @@ func clustersIn(ctx context.Context, store object.Store) (ids []string, err erro
 	return ids, nil
 }
 
+// Create writes the marker of a store that has none. object.ErrExists: it has one.
+func Create(ctx context.Context, store object.Store, m format.Marker) error {
+	body := m.Encode()
+	return store.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(body)})
+}
+
 // Write puts a store's marker back.
 func Write(ctx context.Context, store object.Store, m format.Marker) error {
 	body := m.Encode()

@@ -118,7 +118,7 @@ func (c *Cluster) judgeCheckpoint() {
 	having := c.storesOf(func(p probe) bool { return p.Has == newest })
 	if having == "" {
 		c.find(Warning, "store", fmt.Sprintf("checkpoint %d is missing from the store of %s, which may be an older copy", newest, lacking),
-			"If the store was replaced, "+mirrorRemedy)
+			"First see that the store's disk is mounted. If the store was replaced, "+mirrorRemedy)
 		return
 	}
 	c.find(Critical, "store", fmt.Sprintf("the brokers use different stores: checkpoint %d is in that of %s, and not in that of %s", newest, having, lacking),

@@ -23,13 +23,6 @@ const (
 // attemptsMax bounds how often a round goes on with a newer checkpoint. It says so after attemptsQuiet.
 const attemptsMax, attemptsQuiet = 100, 3
 
-const (
-	// abortEvery is the pause between two looks for uploads that were cut off, and abortWithin bounds one.
-	abortEvery, abortWithin = time.Hour, 30 * time.Second
-	// abortAge is how old such an upload must be: longer than any takes, since `--verify` may run beside the copier.
-	abortAge = 24 * time.Hour
-)
-
 var (
 	// ErrRefused is wrapped by the errors that no later round overcomes.
 	ErrRefused = errors.New("nothing more is copied")
@@ -97,8 +90,8 @@ type Copier struct {
 	following bool
 	// warnedOfStore tells that the operator has heard that the copy cannot be promoted where it is.
 	warnedOfStore bool
-	// aborted is when the copy was last searched for uploads that were cut off.
-	aborted time.Time
+	// maintained is when maintainBucket has last run.
+	maintained time.Time
 
 	sweeper sweeper
 }
@@ -171,7 +164,7 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 			return false, err
 		}
 	}
-	abortUploads(ctx, c)
+	c.maintainBucket(ctx)
 
 	r := &round{Copier: c, last: c.state.Newest(), isRepeated: c.following && !opened}
 	defer func() {
@@ -245,22 +238,6 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return news, fmt.Errorf("%w: %w", errNotSwept, err)
 	}
 	return news, nil
-}
-
-// abortUploads deletes what a killed copier has left of its uploads. No sweep lists that, and it has records.
-func abortUploads(ctx context.Context, c *Copier) {
-	uploads, ok := object.As[object.Uploads](c.given.To)
-	if !ok || c.o.Promoting || time.Since(c.aborted) < abortEvery {
-		return
-	}
-	c.aborted = time.Now()
-
-	within, cancel := context.WithTimeout(ctx, abortWithin)
-	defer cancel()
-
-	if _, err := uploads.AbortUploads(within, abortAge); err != nil && ctx.Err() == nil {
-		c.o.Say("WARNING: the destination %s may keep parts of uploads that were cut off: %v", c.o.To, err)
-	}
 }
 
 // round is one attempt to bring the copy to a new point.

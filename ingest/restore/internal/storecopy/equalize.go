@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
 
@@ -25,6 +26,9 @@ const checkClaimEvery = 10 * time.Second
 func (m *Mover) equalize(ctx context.Context, paused bool) error {
 	m.copier.transfer.begin()
 	if err := m.checkClaim(ctx); err != nil {
+		return err
+	}
+	if err := m.checkOldMarker(ctx); err != nil {
 		return err
 	}
 
@@ -45,7 +49,8 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 
 	listed := false
 	err := m.copier.compare(within, m.cluster+"/", func(old, copied *object.Info) error {
-		listed = listed || old != nil
+		// Brokers write their progress even into a store that has come back empty.
+		listed = listed || old != nil && format.LayoutOf(old.Key).Folder != format.FolderProgress
 
 		switch {
 		case old == nil:
@@ -88,8 +93,25 @@ func (m *Mover) equalize(ctx context.Context, paused bool) error {
 		return errors.New("the old store has listed an object that it cannot find")
 	}
 
+	if err := m.checkOldMarker(ctx); err != nil {
+		return err
+	}
+
 	m.inherited = false
 	return m.removeSurplus(ctx, surplus)
+}
+
+// checkOldMarker fails if the old store has come back empty, or as another one. The cluster would move without its objects.
+func (m *Mover) checkOldMarker(ctx context.Context) error {
+	found, err := marker.Read(ctx, m.o.From)
+	if err == nil && found != m.mark {
+		err = fmt.Errorf("expected the marker of cluster %s, found another one", m.cluster)
+	}
+	if err != nil {
+		return fmt.Errorf("the old store %s was emptied or does not respond as itself, so nothing is moved or deleted. "+
+			"See that its disk is mounted, and run the command again: %w", m.o.From, err)
+	}
+	return nil
 }
 
 // mayBeReused tells the keys that a cluster gives out again if it is put back from a snapshot. The files of tables have random names.
@@ -163,8 +185,8 @@ func (m *Mover) removeSurplus(ctx context.Context, keys []string) error {
 func (m *Mover) checkNotEmptied(ctx context.Context, unlisted []string) error {
 	const emptied = "the old store %s was emptied or does not respond as itself, so nothing more is deleted in the new one: %w"
 
-	if _, err := m.o.From.Head(ctx, format.MarkerKey); err != nil {
-		return fmt.Errorf(emptied, m.o.From, err)
+	if err := m.checkOldMarker(ctx); err != nil {
+		return err
 	}
 
 	copied, err := checkpointNumbers(ctx, m.o.To, m.cluster)

@@ -71,6 +71,25 @@ func TestAClusterDoesNotMoveOnAnEmptyListing(t *testing.T) {
 	})
 }
 
+func TestAClusterDoesNotMoveOutOfAStoreThatIsBackEmpty(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		ctx := s.t.Context()
+		m := NewMover(s.options(nil))
+		s.must(m.begin(ctx))
+
+		// The brokers of this scene go on writing, so the store lists objects.
+		s.must(remove(ctx, s.old, s.old.Keys()))
+		sleep.For(ctx, time.Second)
+		err := m.switchOver(ctx)
+
+		step, failure := marker.LastStep(ctx, s.old)
+		s.must(failure)
+		if err == nil || !strings.Contains(err.Error(), "disk is mounted") || step.State == marker.Left {
+			s.t.Errorf("expected a refusal, found %v and the step %+v", err, step)
+		}
+	})
+}
+
 func TestAMoveTakesLargeEndsWhole(t *testing.T) {
 	inMoveScene(t, func(s *moveScene) {
 		key := HandoverKey(movedCluster, "old") + ".ends"

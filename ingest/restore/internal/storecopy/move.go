@@ -1,7 +1,6 @@
 package storecopy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -286,8 +285,7 @@ func checkIsInUse(ctx context.Context, store object.Store, cluster string) error
 
 // checkMayPause tries the old store's keys before a copy that may take days. It creates an object that exists, which changes nothing.
 func (m *Mover) checkMayPause(ctx context.Context) error {
-	body := m.mark.Encode()
-	err := m.o.From.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body), IfAbsent: true})
+	err := marker.Create(ctx, m.o.From, m.mark)
 	if err != nil && !errors.Is(err, object.ErrExists) {
 		return fmt.Errorf("nothing was moved: the pause of the uploads is written to the old store %s, which needs room and keys that may write: %w", m.o.From, err)
 	}

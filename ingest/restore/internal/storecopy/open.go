@@ -1,7 +1,6 @@
 package storecopy
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -83,20 +82,27 @@ func (c *Copier) open(ctx context.Context) error {
 	}
 
 	if unmarked {
-		body := mark.Encode()
-		err := c.o.To.Put(ctx, format.MarkerKey, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
-		if err != nil {
+		if err := c.markDestination(ctx, mark, state); err != nil {
 			return fmt.Errorf("the destination %s: %w", c.o.To, err)
 		}
-	}
-
-	if there == "" {
-		c.o.Say("%s is empty, so a new copy begins. If it should have one, see that its disk is mounted", c.o.To)
 	}
 
 	c.state, c.compared = state, map[uint32]string{}
 	c.transfer.empty = there == ""
 	return nil
+}
+
+// markDestination writes the marker. A new copy gets its state first: the place may be a promoted store
+// whose disk is not mounted, and its brokers would take a marker alone for the sign that it is back.
+func (c *Copier) markDestination(ctx context.Context, mark format.Marker, state *State) error {
+	if state.Newest() == nil {
+		c.o.Say("%s is empty, so a new copy begins. If it should have one, see that its disk is mounted", c.o.To)
+
+		if err := WriteJSON(ctx, c.o.To, StateKey(c.cluster), &State{V: stateVersion}); err != nil {
+			return err
+		}
+	}
+	return marker.Write(ctx, c.o.To, mark)
 }
 
 // resume makes a state agree with the checkpoints that the copy has.

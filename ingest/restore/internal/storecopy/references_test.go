@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 )
@@ -207,8 +208,10 @@ func moveManySegments(t *testing.T) {
 		}
 	}}
 
-	m := NewMover(MoveOptions{Options: Options{From: listed{generated{memory.New(memory.Options{})}, *manySegments}, To: destination}})
-	m.cluster = cluster
+	old := memory.New(memory.Options{})
+	m := NewMover(MoveOptions{Options: Options{From: listed{generated{old}, *manySegments}, To: destination}})
+	m.cluster, m.mark = cluster, format.Marker{Cluster: cluster, ID: "s"}
+	must(t, marker.Write(t.Context(), old, m.mark))
 	must(t, m.equalize(t.Context(), false))
 
 	t.Logf("%d segments were moved, while the heap went from %d to %d objects", destination.segments.Load(), early.Load(), late.Load())

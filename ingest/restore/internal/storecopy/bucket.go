@@ -1,0 +1,78 @@
+package storecopy
+
+import (
+	"context"
+	"time"
+
+	"thermocline/tiering/object"
+)
+
+// This file does for a copy's bucket what brokers do for theirs.
+
+const (
+	// maintainEvery is the pause between two runs of maintainBucket, and maintainWithin bounds each of its steps.
+	maintainEvery, maintainWithin = time.Hour, 30 * time.Second
+	// abortAge is how old an upload must be to count as cut off: longer than any takes, since `--verify` may run beside the copier.
+	abortAge = 24 * time.Hour
+)
+
+func (c *Copier) maintainBucket(ctx context.Context) {
+	if c.o.Promoting || time.Since(c.maintained) < maintainEvery {
+		return
+	}
+	c.maintained = time.Now()
+
+	WarnOfBucket(ctx, c.given.To, c.o.Say)
+
+	if err := c.abortUploads(ctx); err != nil && ctx.Err() == nil {
+		c.o.Say("WARNING: the destination %s may keep parts of uploads that were cut off: %v", c.o.To, err)
+	}
+	if err := c.deleteOldStates(ctx); err != nil && ctx.Err() == nil {
+		c.o.Say("WARNING: the destination %s keeps old versions of %s: %v", c.o.To, StateKey(c.cluster), err)
+	}
+}
+
+// WarnOfBucket tells what in the configuration of a copy's bucket deletes objects, or keeps erased ones.
+func WarnOfBucket(ctx context.Context, store object.Store, say func(format string, args ...any)) {
+	ctx, cancel := context.WithTimeout(ctx, maintainWithin)
+	defer cancel()
+
+	notices, _ := object.Inspect(ctx, store) // The requests that follow report a store that is away.
+	for _, n := range notices {
+		if n.Severity != object.Note {
+			say("WARNING: the copy %s: %s. See \"What not to switch on\" in docs/bucket.md", store, n.Found)
+		}
+	}
+}
+
+// abortUploads deletes what a killed copier has left of its uploads. No sweep lists that, and it has records.
+func (c *Copier) abortUploads(ctx context.Context) error {
+	uploads, ok := object.As[object.Uploads](c.given.To)
+	if !ok {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maintainWithin)
+	defer cancel()
+
+	_, err := uploads.AbortUploads(ctx, abortAge)
+	return err
+}
+
+// deleteOldStates acts only under versions=delete. The state is replaced thousands of times a day, and stores limit an object's versions.
+func (c *Copier) deleteOldStates(ctx context.Context) error {
+	versions, ok := object.As[object.Versions](c.given.To)
+	if !ok {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maintainWithin)
+	defer cancel()
+
+	for _, key := range stateKeys(c.cluster) {
+		if err := versions.DeleteOldVersions(ctx, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
