@@ -3,7 +3,6 @@ package broker
 import (
 	"bytes"
 	"errors"
-	"strings"
 	"testing"
 
 	"thermocline/ingest/archive"
@@ -44,7 +43,7 @@ func TestAVerifyingScrubReadsWhatARestoreBeginsWith(t *testing.T) {
 		defer put(body[:n])
 
 		found := scrubFirstShard(t, b, upkeep.Wish{Verify: true})
-		if found.Damaged != 1 || !strings.HasSuffix(key, found.Damage[0].Object) {
+		if found.Damaged != 1 || found.Damage[0].Object != key {
 			return errors.New("the scrub has not named " + key)
 		}
 		return nil

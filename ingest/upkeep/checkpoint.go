@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"thermocline/ingest/archive"
 	"thermocline/metadata"
@@ -28,7 +27,7 @@ func (u *Upkeep) checkCheckpoint(ctx context.Context, id metadata.ShardID, found
 		if c.Shards[0].ID != id {
 			found = &tiering.ScrubReport{}
 		}
-		return noteRewritable(found, strings.TrimPrefix(format.CutKey(c.Info.ID, newest), c.Info.ID+"/"), err)
+		return noteRewritable(found, format.CutKey(c.Info.ID, newest), err)
 	}
 
 	snapshot, named := cut.Snapshot(uint32(id))
@@ -40,7 +39,7 @@ func (u *Upkeep) checkCheckpoint(ctx context.Context, id metadata.ShardID, found
 	if err == nil {
 		_, err = io.Copy(io.Discard, image)
 	}
-	return noteRewritable(found, snapshot.Object.Key(), err)
+	return noteRewritable(found, format.ObjectKey(c.Info.ID, snapshot.Object.Key()), err)
 }
 
 // noteRewritable adds an object that the brokers can write again to a report, if it is damaged. It returns a failure of the store.

@@ -128,7 +128,7 @@ func TestScrubNamesDamageAndARewriteRefusesIt(t *testing.T) {
 	}
 	data := store.Keys()[0]
 	store.Corrupt(data, 20)
-	if r := scrub(true); r.Damaged != 1 || "c/"+r.Damage[0].Object != data {
+	if r := scrub(true); r.Damaged != 1 || r.Damage[0].Object != data {
 		t.Errorf("a flipped bit: %+v", r)
 	}
 	log.start[0] = 5

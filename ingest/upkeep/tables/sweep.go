@@ -241,7 +241,7 @@ func (w *writer) scrub(ctx context.Context, t *metadata.Topic, dryRun, verify bo
 		report.Damaged++
 		if len(report.Damage) < object.BatchKeysMax {
 			report.Damage = append(report.Damage, tiering.Damage{
-				Object:  strings.TrimPrefix(d.key, w.Cluster+"/"),
+				Object:  d.key,
 				Problem: fmt.Sprintf("%v; %s", d.err, advice),
 			})
 		}
