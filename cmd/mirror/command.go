@@ -155,7 +155,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 
 		m.schemas.flags = o.toFlags
 		if o.registry.URLs != "" {
-			m.schemas.flags += " --registry=" + shellWords([]string{o.registry.URLs})
+			m.schemas.flags += " --registry=" + shellWord(o.registry.URLs)
 		}
 	}
 	if o.force {
@@ -192,7 +192,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 func targetFlags(flags *pflag.FlagSet) (words string) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Changed || f.Name == "bootstrap-server" { // That one may come from the environment.
-			words += fmt.Sprintf(" --%s=%s", f.Name, shellWords([]string{f.Value.String()}))
+			words += fmt.Sprintf(" --%s=%s", f.Name, shellWord(f.Value.String()))
 		}
 	})
 	return words

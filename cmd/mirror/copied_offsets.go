@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"golang.org/x/sync/errgroup"
 
-	"thermocline/cmd/cli"
 	"thermocline/metadata"
 )
 
@@ -166,7 +165,7 @@ func (n *notes) warnOfDenied() {
 
 		n.warned = true
 		n.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
-			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses. "+
+			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses unless it has read these topics here. "+
 			"If another user has made such groups, delete them before the cut-over: they go out of date, and can let that group pass", copiesPrefix)
 	}
 }
@@ -196,7 +195,7 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 			}
 
 			copied := isCopy(ours.Offset, copies)
-			if !copied && g.moved {
+			if !copied && g.readMirrored {
 				return nil
 			}
 
@@ -231,7 +230,7 @@ func (s *survey) checkStale(groups []group) {
 
 // mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
 func (g *group) mayMiss(p *position) bool {
-	return !g.moved && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
+	return !g.readMirrored && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
 }
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
@@ -382,13 +381,4 @@ func (n *notes) forgetSome(ctx context.Context, holders, topics []string, failed
 			failed[name] = cmp.Or(r.Err, err, errors.New("the response leaves the group out"))
 		}
 	}
-}
-
-// shellWords writes names so that a shell takes each as it is.
-func shellWords(names []string) string {
-	words := make([]string, len(names))
-	for i, name := range names {
-		words[i] = "'" + strings.ReplaceAll(cli.Shown(name), "'", `'\''`) + "'"
-	}
-	return strings.Join(words, " ")
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -26,9 +27,9 @@ type group struct {
 	inSource, inTarget bool
 	// hidden tells that the target has it, and that the source does not let its user ask about it.
 	hidden bool
-	// moved tells that it is known to have read in the target.
-	moved     bool
-	positions []position
+	// moved tells that it is known to have read in the target, and readMirrored that this was in the mirrored topics.
+	moved, readMirrored bool
+	positions           []position
 	// stale are the partitions in which the target has what may be a copy of an offset that the source has dropped since.
 	stale []*pair
 	// onlyHere are its offsets in the target where the source has none.
@@ -119,7 +120,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 
 			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
-			g.moved = g.inTarget || hadMembers(to[name]) || slices.ContainsFunc(g.positions, position.hasReadOn)
+			g.noteMoved(hadMembers(to[name]), pairs, ours[name].Fetched)
 			g.onlyHere = positionsOnlyHere(pairs, theirs[name].Fetched, ours[name].Fetched)
 			g.noteOutdated()
 			g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
@@ -258,6 +259,16 @@ func positionsOnlyHere(pairs map[string][]*pair, from, to kadm.OffsetResponses) 
 		}
 	}
 	return list
+}
+
+// noteMoved counts members for the mirrored topics only if the group has no others here.
+// If it has moved for orders in an earlier stage, its members tell nothing of its offsets in payments.
+func (g *group) noteMoved(hadMembers bool, pairs map[string][]*pair, here kadm.OffsetResponses) {
+	hasOtherTopics := slices.ContainsFunc(here.Sorted(), func(o kadm.OffsetResponse) bool { return o.At >= 0 && pairs[o.Topic] == nil })
+	hasReadOn := slices.ContainsFunc(g.positions, position.hasReadOn)
+
+	g.moved = hasReadOn || g.inTarget || hadMembers
+	g.readMirrored = hasReadOn || g.moved && !hasOtherTopics
 }
 
 // noteOutdated leaves out a group that has moved: the metadata is its consumers' then.
@@ -498,6 +509,12 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 			}
 		}
 
+		if g.inTarget && !g.readMirrored && len(copies) > 0 {
+			m.say.once("warning: group %q has members here, so its offsets in %q are not renewed. "+
+				"Unless a member reads those topics, they expire offsets.retention.minutes after they were copied: start its consumers for them soon",
+				g.name, slices.Sorted(maps.Keys(copies)))
+		}
+
 		// One that has only had members here, as in a rehearsal, is renewed too.
 		if g.inTarget || slices.ContainsFunc(g.positions, position.hasReadOn) || len(copies) == 0 {
 			continue
@@ -513,7 +530,7 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 	return commits.Wait()
 }
 
-// commitAgain leaves a group alone that has got members meanwhile. That keeps its offsets by itself.
+// commitAgain leaves a group alone that has got members meanwhile. They keep the offsets of the topics that they read.
 func (c *cluster) commitAgain(ctx context.Context, group string, offsets kadm.Offsets) error {
 	if err := c.CommitAllOffsets(ctx, group, offsets); !errors.Is(err, kerr.UnknownMemberID) {
 		return err

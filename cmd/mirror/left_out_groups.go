@@ -24,12 +24,12 @@ func (m *mirror) nameLeftOutGroups(ctx context.Context, s *survey) {
 	readers, unknown := m.source.groupsThatRead(ctx, others, s.pairsByTopic())
 	if names := slices.Sorted(maps.Keys(unknown)); len(names) > 0 {
 		m.say.once("warning: --groups %s leaves out %s whose offsets cannot be read, such as %q: %v",
-			shellWords([]string{m.Groups.text}), count(len(names), "group"), names[:min(len(names), mostNames)], unknown[names[0]])
+			shellWord(m.Groups.text), count(len(names), "group"), names[:min(len(names), mostNames)], unknown[names[0]])
 	}
 
 	if slices.Sort(readers); len(readers) > 0 {
 		m.say.once("warning: --groups %s leaves out %s with offsets in these topics, such as %q. A group that has not moved yet gets no offset after the cut-over",
-			shellWords([]string{m.Groups.text}), count(len(readers), "group"), readers[:min(len(readers), mostNames)])
+			shellWord(m.Groups.text), count(len(readers), "group"), readers[:min(len(readers), mostNames)])
 	}
 }
 

@@ -354,10 +354,17 @@ func (g *movedGroup) onlyInSource() (offsets []kadm.Offset) {
 
 // groupCommand returns the arguments of `thermocline group` that give a group an offset in the target, or noOffset.
 func (s *survey) groupCommand(group string, to kadm.Offset) string {
-	if to.At == noOffset {
-		return fmt.Sprintf("delete-offsets %s --topic %s:%d%s", shellWords([]string{group}), to.Topic, to.Partition, s.toFlags)
+	command, flags := "delete-offsets", fmt.Sprintf("--topic %s:%d", to.Topic, to.Partition)
+	if to.At != noOffset {
+		command = "reset-offsets"
+		flags += fmt.Sprintf(" --to-offset %d", to.At)
 	}
-	return fmt.Sprintf("reset-offsets %s --topic %s:%d --to-offset %d%s", shellWords([]string{group}), to.Topic, to.Partition, to.At, s.toFlags)
+	flags += s.toFlags
+
+	if strings.HasPrefix(group, "-") {
+		return fmt.Sprintf("%s %s -- %s", command, flags, shellWord(group))
+	}
+	return fmt.Sprintf("%s %s %s", command, shellWord(group), flags)
 }
 
 // refuse notes what the group has done in a partition, and the command that does the same here.

@@ -66,7 +66,7 @@ func (s *schemas) checkPurged(ctx context.Context, list *troubles, inSource map[
 	for _, subject := range slices.Sorted(maps.Keys(liveHere)) {
 		if !shared[subject] { // The target may have subjects of its own.
 			s.tell("warning: only the target has subject %s: if the source has deleted it permanently, run %s`thermocline schema delete %s%s` here",
-				subject, s.unlockAdvice(ctx, subject), shellWords([]string{subject}), s.flags)
+				subject, s.unlockAdvice(ctx, subject), shellWord(subject), s.flags)
 			continue
 		}
 
@@ -106,7 +106,7 @@ func (s *schemas) checkRevived(ctx context.Context, at schema.Place) error {
 
 func (s *schemas) purgeAdvice(ctx context.Context, at schema.Place, softDeleted bool) string {
 	first := s.unlockAdvice(ctx, at.Subject)
-	command := fmt.Sprintf("thermocline schema delete %s --version %d", shellWords([]string{at.Subject}), at.Version)
+	command := fmt.Sprintf("thermocline schema delete %s --version %d", shellWord(at.Subject), at.Version)
 	if softDeleted {
 		return fmt.Sprintf("run %s`%s --permanent%s` here", first, command, s.flags)
 	}
@@ -122,5 +122,5 @@ func (s *schemas) unlockAdvice(ctx context.Context, subject string) string {
 	if !locks(ours) && !locks(s.wanted[subject].mode) {
 		return ""
 	}
-	return fmt.Sprintf("`thermocline schema config %s --mode IMPORT%s` and ", shellWords([]string{subject}), s.flags)
+	return fmt.Sprintf("`thermocline schema config %s --mode IMPORT%s` and ", shellWord(subject), s.flags)
 }

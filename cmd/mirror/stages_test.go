@@ -170,6 +170,33 @@ func TestNoCommandIsPrintedForAnOffsetInAnotherLog(t *testing.T) {
 	s.expectAdvice("lags", s.first, "")
 }
 
+func TestMembersForAnEarlierStageDoNotShowThatAGroupHasReadALaterOne(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	g := &history{name: "both", members: liveMembers}
+	must(t, s.commit(s.source, g.name, member{}, s.first, firstOffset))
+	must(t, s.commit(s.source, g.name, member{}, s.second, firstOffset))
+	s.once()
+	s.cutOver(s.first)
+	must(t, s.join(g))
+
+	var out strings.Builder
+	m := s.mirror(s.second)
+	m.say.out = &out
+	r, err := m.run(s.ctx, false, func(r *round) bool { return r.whole })
+	must(t, err)
+	must(t, m.renewCopies(s.ctx, r.groups))
+	if !strings.Contains(out.String(), "are not renewed") {
+		t.Errorf("expected a warning of the offsets that may expire, found %q", &out)
+	}
+
+	// Its note expires during a pause, and it is set back in the source.
+	_, err = s.target.DeleteGroups(s.ctx, copiesPrefix+g.name)
+	must(t, err)
+	must(t, s.commit(s.source, g.name, member{}, s.second, 50))
+	s.expectAdvice(g.name, s.second, "delete-offsets 'both' --topic second:0")
+}
+
 func TestALogThatCannotBeComparedGetsAWarning(t *testing.T) {
 	t.Parallel()
 	s := newSweep(t, startBroker(t), startBroker(t), "", 0)

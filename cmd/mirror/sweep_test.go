@@ -215,9 +215,9 @@ func (s *sweep) remedy(h *history, text string) error {
 		h.here, h.seen = h.there, h.there
 	}
 
-	// Members hinder only the deletion of an offset in the topic that they read.
+	// Members hinder only the deletion of an offset in the topic that they read, and copying one again.
 	deletes := strings.Contains(text, "delete-offsets")
-	if !deletes || topic == s.first {
+	if !deletes || topic == s.first || strings.Contains(text, "copied again") {
 		if err := s.leave(h); err != nil {
 			return err
 		}
