@@ -231,6 +231,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 		return err
 	}
 
+	promotion.Say(jobsWithOwnPositions)
 	promotion.Say("The copy is promoted. Start the brokers here, unless they wait already, and point the clients here.")
 	p.warnOfFile(plan, promotion.Say)
 	warnOfEarlierSite(promotion)

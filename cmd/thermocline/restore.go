@@ -180,6 +180,7 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 		if err := plan.Carry(ctx, o, r.quiet); err != nil {
 			return err
 		}
+		o.Say(jobsWithOwnPositions)
 		o.Say("The bucket is ready. Start the brokers now, as usual, with empty data directories (and an empty etcd, if it is your own).")
 	}
 	return report.incomplete("is restored", fmt.Sprintf("put them back before a broker starts, delete the newest object in %s, and run this again", format.CutPrefix(plan.Cluster)))
@@ -429,3 +430,7 @@ func row(w io.Writer, of []restore.Returning, gaps map[string][]restore.Gap) {
 }
 
 func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+
+// jobsWithOwnPositions is said after each loss, since nothing in the cluster tells whether there are such jobs.
+const jobsWithOwnPositions = "A job that keeps its own position and writes to this cluster, as with Spark, Flink or Bytewax, counts lost results as written. " +
+	"Set it back before it runs, or it skips that work: see \"Consumers after a loss\" in docs/recovery.md."

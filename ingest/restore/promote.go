@@ -119,7 +119,7 @@ func (p *Promotion) Open(ctx context.Context) (done bool, err error) {
 		return false, fmt.Errorf("%s: %w", p.Copy, err)
 	}
 	if point == nil || newest == nil {
-		return false, fmt.Errorf("%s is a copy whose first round has not ended: run `thermocline store copy` again: %w", p.Copy, ErrNothing)
+		return false, fmt.Errorf("%s is a copy whose first round has not ended: let that end, or run `thermocline store copy` again: %w", p.Copy, ErrNothing)
 	}
 
 	limit, err := storecopy.ReadLimit(ctx, p.Copy, newest)

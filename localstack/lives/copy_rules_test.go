@@ -476,12 +476,17 @@ func (n noSegments) GetRange(ctx context.Context, key string, offset int64, p []
 	return n.Store.GetRange(ctx, key, offset, p)
 }
 
-// A first round can take days, and writes the copy's state only at its end. No restore helps until then.
+// A first round can take days. No restore helps until then.
 func TestADrillOfAFirstRoundSaysToLetItEnd(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.expect(s.round(restore.CopyOptions{From: noSegments{s.bucket.Store}}), object.ErrUnavailable, "")
 
 		_, err := (&restore.Promotion{Copy: s.to.Store}).Open(s.ctx)
+		s.expect(err, restore.ErrNothing, "let that end")
+
+		// A copier of 0.3.0 writes the state only at the end.
+		s.to.take(restore.CopyStateKey(clusterID))
+		_, err = (&restore.Promotion{Copy: s.to.Store}).Open(s.ctx)
 		s.expect(err, restore.ErrNoCopy, "let that end")
 	})
 }
