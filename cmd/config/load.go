@@ -132,14 +132,8 @@ func Defaults() Config {
 func Load(path string, getenv func(string) (string, bool), overrides map[string]string) (Config, error) {
 	c := Defaults()
 	r := reading{c: &c, unread: map[string]bool{}, given: map[string]bool{}}
-	if path != "" {
-		flat, err := readFile(path)
-		if err != nil {
-			return c, err
-		}
-		for _, k := range slices.Sorted(maps.Keys(flat)) {
-			r.set(path, k, flat[k])
-		}
+	if err := r.setFile(path); err != nil {
+		return c, err
 	}
 	for _, s := range Settings() {
 		if v, ok := getenv(EnvName(s.Key)); ok {
@@ -160,6 +154,17 @@ func Load(path string, getenv func(string) (string, bool), overrides map[string]
 	return c, errors.Join(r.problems...)
 }
 
+// CheckFile fails for a file with which no broker starts, whatever its environment and flags add.
+func CheckFile(path string) error {
+	c := Defaults()
+	r := reading{c: &c, unread: map[string]bool{}, given: map[string]bool{}}
+
+	if err := r.setFile(path); err != nil {
+		return err
+	}
+	return errors.Join(r.problems...)
+}
+
 // reading gathers what is wrong with the settings that are read.
 type reading struct {
 	c        *Config
@@ -168,6 +173,22 @@ type reading struct {
 	unread map[string]bool
 	// given names those that have one from anywhere.
 	given map[string]bool
+}
+
+// setFile takes the settings of a file in, unless path is empty. It fails if the file cannot be read.
+func (r *reading) setFile(path string) error {
+	if path == "" {
+		return nil
+	}
+
+	flat, err := readFile(path)
+	if err != nil {
+		return err
+	}
+	for _, k := range slices.Sorted(maps.Keys(flat)) {
+		r.set(path, k, flat[k])
+	}
+	return nil
 }
 
 // set gives a setting the value that stands in a place.

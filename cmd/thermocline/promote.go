@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/config"
 	"thermocline/cmd/internal/skip"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -168,6 +169,10 @@ func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
 }
 
 func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion) error {
+	if err := config.CheckFile(p.file); err != nil {
+		return fmt.Errorf("no broker would start with that file, so this run has changed nothing: %w", err)
+	}
+
 	began := time.Now()
 	_ = p.askCopyOfOtherSite(cmd.Context(), promotion) // Planned refuses, unless an earlier run has closed the old site already.
 

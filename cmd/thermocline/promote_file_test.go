@@ -37,6 +37,19 @@ func TestPromoteWarnsOfAFileWithWhichNoBrokerStarts(t *testing.T) {
 	}
 }
 
+// The running site would be closed for good before anybody learns that this one cannot start.
+func TestAPlannedPromotionRefusesAMisspeltSettingFirst(t *testing.T) {
+	var p promoting
+	p.file = filepath.Join(t.TempDir(), "broker.yaml")
+	if err := os.WriteFile(p.file, []byte("log.retention.huors: 1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := p.runPlanned(nil, nil); err == nil || !strings.Contains(err.Error(), "log.retention.huors") {
+		t.Errorf("expected a refusal that names the setting, found %v", err)
+	}
+}
+
 func warningsOfFile(t *testing.T, settings string, old []*metadata.Broker) (said string) {
 	var p promoting
 	p.file = filepath.Join(t.TempDir(), "broker.yaml")
