@@ -54,6 +54,26 @@ func TestACopierThatMayNotDeleteClaimsNoRecovery(t *testing.T) {
 	})
 }
 
+func TestASecondRunThatMayNotDeleteFailsToo(t *testing.T) {
+	inScene(t, func(s scene) {
+		to := faulty.New(s.to.Store, 1)
+		to.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpDelete {
+				return object.NewError("delete", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+
+		o := restore.CopyOptions{To: to, Keep: time.Minute}
+		s.must(s.round(o))
+		s.pass(10 * time.Minute)
+
+		for range 2 {
+			s.expect(s.round(o), object.ErrDenied, "older than --keep")
+		}
+	})
+}
+
 // unswept is what the drill reads of the copier's failures to delete.
 func (s scene) unswept() time.Duration {
 	promotion := &restore.Promotion{Copy: s.to.Store, Say: func(string, ...any) {}}

@@ -73,7 +73,10 @@ func (c *Copier) sweepAndRecord(ctx context.Context, newCheckpoint bool) error {
 	recorded := !c.state.Newest().UnsweptSince.IsZero()
 	c.sweeper.failed = c.sweeper.failed || recorded
 
-	swept := c.sweep(ctx, newCheckpoint)
+	// Whoever runs the command again after a failure takes its success for a repair.
+	isRetry := recorded && c.sweeper.last.IsZero()
+
+	swept := c.sweep(ctx, newCheckpoint || isRetry)
 	if c.sweeper.failed == recorded || errors.Is(swept, ErrRefused) {
 		return swept
 	}
