@@ -80,9 +80,16 @@ func undercutByFile(former, all, file map[string]string) map[string]string {
 // KeepDefaults keeps a broker that joins a restored cluster from removing records that the former brokers kept.
 // What its file would undercut is set for all brokers. What an earlier broker of its id has left, and would undercut too, is deleted.
 // It returns the former defaults that this has concerned.
+//
+// It does nothing once the cluster has shards. It may have served with other defaults since, whose records the former ones would remove.
 func KeepDefaults(ctx context.Context, s Store, restored Restoration, id BrokerID, file map[string]string) (map[string]string, error) {
 	former, err := decodeDefaults(restored.Defaults)
 	if err != nil || len(former) == 0 {
+		return nil, err
+	}
+
+	shards, err := s.List(ctx, prefixShards)
+	if err != nil || len(shards.Rows) > 0 {
 		return nil, err
 	}
 
@@ -105,6 +112,20 @@ func KeepDefaults(ctx context.Context, s Store, restored Restoration, id BrokerI
 		}
 	})
 	return kept, err
+}
+
+// KeptDefaultsThatUndercut returns the former defaults that are set for all brokers, and remove records which a broker's file would keep.
+func KeptDefaultsThatUndercut(restored Restoration, all, file map[string]string) map[string]string {
+	former, _ := decodeDefaults(restored.Defaults) // KeepDefaults reports that.
+	wanted := settings.NewValues(nil, nil, file).KeepingDefaults()
+
+	kept := map[string]string{}
+	for name := range settings.NewValues(nil, all, file).Undercut(wanted) {
+		if value, isSet := all[name]; isSet && value == former[name] {
+			kept[name] = value
+		}
+	}
+	return kept
 }
 
 // changeBrokerConfig has change edit a broker's config, or with an empty name that of all. Other brokers may do so meanwhile.

@@ -300,7 +300,12 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 	if err := b.dir.Join(info.Life()); err != nil {
 		return "", err
 	}
-	return info.ID, b.openView(ctx)
+	if err := b.openView(ctx); err != nil {
+		return "", err
+	}
+
+	warnOfKeptDefaults(b, info.Restored)
+	return info.ID, nil
 }
 
 // openView begins to follow the metadata, and what is set in them.

@@ -2,22 +2,12 @@ package broker
 
 import (
 	"context"
-	"time"
 
-	"thermocline/cmd/datadir"
 	"thermocline/metadata"
 )
 
-// defaultsKeptFor is how long after a restore a new broker is held against the former ones' defaults.
-// By then the files are what the operator wants, and a replaced disk must not bring an old retention back.
-const defaultsKeptFor = 30 * 24 * time.Hour
-
 // keepDefaults comes before a broker first serves a restored cluster. Each checks its own file, since one of three may lack a line.
 func keepDefaults(ctx context.Context, b *Broker, restored metadata.Restoration) error {
-	if datadir.TookPart(b.cfg.DataDir) || time.Since(restored.At) > defaultsKeptFor {
-		return nil
-	}
-
 	return metadata.Retry(ctx, b.log, func(ctx context.Context) error {
 		kept, err := metadata.KeepDefaults(ctx, b.store, restored, b.id, b.cfg.Values())
 		if len(kept) > 0 {
@@ -25,4 +15,13 @@ func keepDefaults(ctx context.Context, b *Broker, restored metadata.Restoration)
 		}
 		return err
 	})
+}
+
+// warnOfKeptDefaults is for an operator who has raised a retention in the file since, and does not know what outranks it.
+func warnOfKeptDefaults(b *Broker, restored metadata.Restoration) {
+	all := b.view.Config(metadata.BrokerConfig, "").Config
+
+	if kept := metadata.KeptDefaultsThatUndercut(restored, all, b.cfg.Values()); len(kept) > 0 {
+		b.log.Warn("defaults of the former brokers outrank this broker's file, and remove records that it would keep: `thermocline cluster config` changes them", "settings", kept)
+	}
 }

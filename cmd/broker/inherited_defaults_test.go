@@ -73,6 +73,23 @@ func TestEachBrokerOfAPromotedSiteChecksItsOwnFile(t *testing.T) {
 	}
 }
 
+// The operator may have changed all files since, and topics may rely on that.
+func TestABrokerThatJoinsLaterBringsNoFormerDefaultBack(t *testing.T) {
+	t.Parallel()
+	s := secondSite(t, func(*firstSite) {})
+
+	s.size, s.settings = 1, []string{"store.url", "file:///promoted"}
+	s.addBroker()
+	until(t, s.brokers[0].Ready)
+
+	s.settings = append(s.settings, "log.cleanup.policy", "compact")
+	s.addBroker()
+
+	if found := s.brokers[1].view.Config(metadata.BrokerConfig, "").Config; len(found) > 0 {
+		t.Errorf("expected no setting for all brokers, found %v", found)
+	}
+}
+
 // Broker 1 of an earlier site had a retention of its own, which has meant nothing at the site since.
 func TestASettingOfAnEarlierBrokerUndercutsNothing(t *testing.T) {
 	t.Parallel()
