@@ -393,8 +393,13 @@ func (r *returning) partitions(out io.Writer, all bool) error {
 		}
 		fmt.Fprintf(out, "GAP  %s\n", g)
 	}
+
+	why := "is lost"
+	if r.Lossless {
+		why = "was beyond the end of the log"
+	}
 	for _, o := range r.Offsets {
-		fmt.Fprintf(out, "group %s resumes at offset %d of %s/%d: it had committed %d, which is lost\n", o.Group, o.To, o.Topic, o.Partition, o.From)
+		fmt.Fprintf(out, "group %s resumes at offset %d of %s/%d: it had committed %d, which %s\n", o.Group, o.To, o.Topic, o.Partition, o.From, why)
 	}
 	return nil
 }
