@@ -1,0 +1,63 @@
+package lives
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	metadatamemory "thermocline/metadata/memory"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
+)
+
+// tryFounding returns why a broker has founded no cluster within a few seconds.
+func (s scene) tryFounding(store object.Store, meta metadata.Store) error {
+	ctx, cancel := context.WithTimeout(s.ctx, 2500*time.Millisecond)
+	defer cancel()
+
+	_, err := restore.Found(ctx, store, meta, metadata.ClusterInfo{ID: "new"}, quiet)
+	return err
+}
+
+// waitingSite returns the etcd of brokers that have waited on a copy.
+func (s scene) waitingSite() metadata.Store {
+	s.must(s.round(restore.CopyOptions{}))
+
+	meta := metadatamemory.New()
+	s.expect(s.tryFounding(s.to.Store, meta), context.DeadlineExceeded, "is a copy of cluster")
+	return meta
+}
+
+// MinIO without its volume has no bucket at all.
+func TestABrokerWaitsOnWhenTheBucketOfItsCopyIsGone(t *testing.T) {
+	inScene(t, func(s scene) {
+		gone := faulty.New(memory.New(memory.Options{}), 1)
+		gone.SetHook(func(op faulty.Op) error { return object.NewError("get", op.Key, object.ErrNoBucket, nil) })
+
+		s.expect(s.tryFounding(gone, s.waitingSite()), context.DeadlineExceeded, "was a copy, and is empty now")
+	})
+}
+
+// unreadableRows is an etcd that fails to return the rows that it has.
+type unreadableRows struct{ metadata.Store }
+
+// Get implements metadata.Store.
+func (u unreadableRows) Get(ctx context.Context, key string) (metadata.Row, error) {
+	if _, err := u.Store.Get(ctx, key); err != nil {
+		return metadata.Row{}, err
+	}
+	return metadata.Row{}, metadata.ErrUnavailable
+}
+
+func TestNoClusterIsFoundedWhileEtcdCannotTellWhetherItsSiteHasWaited(t *testing.T) {
+	inScene(t, func(s scene) {
+		meta := s.waitingSite()
+		s.expect(s.tryFounding(memory.New(memory.Options{}), unreadableRows{meta}), metadata.ErrUnavailable, "")
+
+		_, err := metadata.FindCluster(s.ctx, meta)
+		s.expect(err, metadata.ErrNotFound, "")
+	})
+}
