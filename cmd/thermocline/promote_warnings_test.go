@@ -1,0 +1,121 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"thermocline/cmd/cli"
+	"thermocline/ingest/restore"
+	"thermocline/localstack/s3/habits"
+	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+)
+
+// executeSaying runs a command with a standard error of the caller's.
+func executeSaying(ctx context.Context, stderr io.Writer, args ...string) error {
+	cmd := root()
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(stderr)
+	cmd.SetArgs(args)
+	return cmd.ExecuteContext(ctx)
+}
+
+func TestTheDrillAndAVerificationWarnOfARuleThatDeletesInTheCopy(t *testing.T) {
+	const rule = "<LifecycleConfiguration><Rule><ID>r</ID><Status>Enabled</Status><Filter/><Expiration><Days>30</Days></Expiration></Rule></LifecycleConfiguration>"
+
+	site := startSiteWithARecord(t)
+	defer site.stop(t)
+
+	front := httptest.NewServer(habits.New(site.server, habits.Habits{Lifecycle: rule}))
+	defer front.Close()
+	copied := "minio://" + front.Listener.Addr().String() + "/thermocline/copy"
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+
+	for _, command := range [][]string{
+		{"store", "copy", "--from", site.bucket, "--to", copied, "--verify"},
+		{"promote", "--store", copied, "--drill"},
+	} {
+		var said strings.Builder
+		if err := executeSaying(t.Context(), &said, command...); err != nil || !strings.Contains(said.String(), "after 30 days") {
+			t.Errorf("%s: expected a warning of the rule, found %v and %q", command, err, &said)
+		}
+	}
+}
+
+// recordUnswept changes a copy's state as a copier does that fails to delete.
+func recordUnswept(ctx context.Context, url string, since time.Time) (err error) {
+	store, err := openExisting(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return object.Close(store) })
+
+	mark, err := marker.Read(ctx, store)
+	if err != nil {
+		return err
+	}
+
+	key, body := restore.CopyStateKey(mark.Cluster), make([]byte, 1<<20)
+	n, err := store.GetRange(ctx, key, 0, body)
+	if err != nil {
+		return err
+	}
+
+	var state restore.CopyState
+	if err := json.Unmarshal(body[:n], &state); err != nil {
+		return err
+	}
+	state.Newest().UnsweptSince = since
+
+	if body, err = json.Marshal(state); err != nil {
+		return err
+	}
+	return store.Put(ctx, key, bytes.NewReader(body), object.PutOptions{CRC32C: object.CRC32C(body)})
+}
+
+func TestTheDrillWarnsOfACopierThatFailsToDelete(t *testing.T) {
+	copied := "file://" + copyOfACluster(t)
+	if err := recordUnswept(t.Context(), copied, time.Now().Add(-time.Hour)); err != nil {
+		t.Fatal(err)
+	}
+
+	var said strings.Builder
+	if err := executeSaying(t.Context(), &said, "promote", "--store", copied, "--drill"); err != nil || !strings.Contains(said.String(), "keeps erased records") {
+		t.Errorf("expected a drill that passes with a warning, found %v and %q", err, &said)
+	}
+}
+
+// interruptAt is a standard error that interrupts a command at some words.
+type interruptAt struct {
+	words     string
+	interrupt func()
+}
+
+func (i interruptAt) Write(line []byte) (int, error) {
+	if strings.Contains(string(line), i.words) {
+		i.interrupt()
+	}
+	return len(line), nil
+}
+
+// main replaces the words of any other error that comes of a signal.
+func TestAnInterruptedPlannedPromotionSaysWhichSiteTakesWrites(t *testing.T) {
+	site, copied := startSiteWithARecord(t), "file://"+t.TempDir()
+	defer site.stop(t)
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	err := executeSaying(ctx, interruptAt{"asked to refuse writes", interrupt}, "promote", "--store", copied, "--planned", "--old-store", site.bucket)
+	if !errors.As(err, new(cli.Interrupted)) || !strings.Contains(err.Error(), "the old site takes writes again") {
+		t.Errorf("expected an interruption that says who takes writes, found %T: %v", err, err)
+	}
+}
