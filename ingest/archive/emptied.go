@@ -89,18 +89,19 @@ func (g *Guarded) hasOwnMarker(ctx context.Context) (bool, error) {
 }
 
 // hasOwnCheckpoint tells whether this incarnation of the cluster has written the store's newest checkpoint.
+// One listing is enough, since what it leaves out only delays an upload.
 func (g *Guarded) hasOwnCheckpoint(ctx context.Context) (bool, error) {
 	if g.View == nil {
 		return false, nil
 	}
 	own := g.View.Cluster().Info
 
-	checkpoints, err := Cuts(ctx, g.Store, own.ID)
+	checkpoints, err := listCuts(ctx, g.Store, own.ID, "")
 	if err != nil || len(checkpoints) == 0 {
 		return false, err
 	}
 
-	newest, err := readHead(ctx, g.Store, own.ID, checkpoints[0])
+	newest, err := readHead(ctx, g.Store, own.ID, checkpoints[len(checkpoints)-1])
 	return err == nil && newest.Owner == own.Owner, err
 }
 
