@@ -68,8 +68,10 @@ type options struct {
 
 // Command returns `thermocline mirror`.
 func Command() *cobra.Command {
-	all := pattern{".*", regexp.MustCompile("")}
+	all := pattern{text: ".*", whole: regexp.MustCompile("")}
 	o := &options{choice: choice{Topics: all, Groups: all}, subjects: subjectChoice{only: all}}
+	o.Groups.except = &pattern{}
+
 	cmd := &cobra.Command{
 		Use:   "mirror --from HOST:PORT",
 		Short: "Migrate from Kafka: the same records at the same offsets, groups and ACLs",
@@ -98,6 +100,7 @@ func Command() *cobra.Command {
 	f.Var(&o.subjects.only, "subjects", "with --from-registry: subjects whose whole name matches")
 	f.Var(&o.subjects.exclude, "exclude-subjects", "but not these subjects")
 	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
+	f.Var(o.Groups.except, "exclude-groups", "but not these groups, such as those that have moved")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
 	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; if this flag is given, missing rights are an error, and so is another value here for --verify")
 	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
@@ -202,9 +205,13 @@ func targetFlags(flags *pflag.FlagSet) (words string) {
 type pattern struct {
 	text  string
 	whole *regexp.Regexp
+	// except, if set, takes names out again.
+	except *pattern
 }
 
-func (p *pattern) matches(name string) bool { return p.whole != nil && p.whole.MatchString(name) }
+func (p *pattern) matches(name string) bool {
+	return p != nil && p.whole != nil && p.whole.MatchString(name) && !p.except.matches(name)
+}
 
 // Set implements pflag.Value.
 func (p *pattern) Set(text string) (err error) {

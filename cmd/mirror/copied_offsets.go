@@ -165,7 +165,7 @@ func (n *notes) warnOfDenied() {
 
 		n.warned = true
 		n.say.line("warning: the target's user lacks READ on the groups %s*, which note what was copied. "+
-			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses unless it has read these topics here. "+
+			"Without that, a group that is set back in the source stays ahead here, and the cut-over refuses unless its members show that it reads that topic here. "+
 			"If another user has made such groups, delete them before the cut-over: they go out of date, and can let that group pass", copiesPrefix)
 	}
 }
@@ -195,7 +195,7 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 			}
 
 			copied := isCopy(ours.Offset, copies)
-			if !copied && g.readMirrored {
+			if !copied && g.mayHaveCommitted(ours.Offset, copies) {
 				return nil
 			}
 
@@ -213,7 +213,7 @@ func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.Offs
 func (s *survey) checkStale(groups []group) {
 	// Deleting the whole group would take its offsets in topics that have moved before.
 	const text = "its offset is gone in the source, where it would begin anew: delete it in the target too (thermocline group %s), " +
-		"or if it has moved or is new, leave it out (--groups) or add --accept-loss"
+		"or if it has moved or is new, leave it out (--exclude-groups) or add --accept-loss"
 
 	for _, g := range groups {
 		if g.hidden && len(g.stale) > 0 {
@@ -230,14 +230,14 @@ func (s *survey) checkStale(groups []group) {
 
 // mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
 func (g *group) mayMiss(p *position) bool {
-	return !g.readMirrored && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
+	return !g.readHere[p.pair.to.topic] && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
 }
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
 func (s *survey) checkAhead(groups []group) {
 	// The command names the partition: offsets in topics that have moved before are not copied again.
 	const text = "expected offset %d as in the source, found %d, and nothing shows that it has read here. If it was set back in the source, " +
-		"delete this offset in the target (thermocline group %s), and it is copied again. If it has moved, leave it out (--groups) or add --accept-loss"
+		"delete this offset in the target (thermocline group %s), and it is copied again. If it has moved, leave it out (--exclude-groups) or add --accept-loss"
 
 	for _, g := range groups {
 		for _, p := range g.positions {

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -132,14 +131,9 @@ func (m cuttingOver) awaitConfirmation(ctx context.Context, answers io.Reader) e
 	if err := m.awaitTransactions(ctx); err != nil {
 		return err
 	}
-	m.say.line("all checks have passed: stop the producers and consumers now, and then press Enter")
 
-	// A read of the terminal cannot be cancelled. It ends with the process.
-	entered := make(chan error, 1)
-	go func() {
-		_, err := bufio.NewReader(answers).ReadString('\n')
-		entered <- err
-	}()
+	entered := awaitLine(ctx, answers, isTerminal(answers))
+	m.say.line("all checks have passed: stop the producers and consumers now, and then press Enter")
 
 	if _, err := m.run(ctx, false, func(*round) bool { return len(entered) > 0 }); err != nil {
 		return err

@@ -27,9 +27,12 @@ type group struct {
 	inSource, inTarget bool
 	// hidden tells that the target has it, and that the source does not let its user ask about it.
 	hidden bool
-	// moved tells that it is known to have read in the target, and readMirrored that this was in the mirrored topics.
-	moved, readMirrored bool
-	positions           []position
+	// moved tells that it is known to have read in the target, and readHere has the topics of which that is known.
+	moved    bool
+	readHere map[string]bool
+	// assigned are the topics of its members in the target, or nil if none is known.
+	assigned  []string
+	positions []position
 	// stale are the partitions in which the target has what may be a copy of an offset that the source has dropped since.
 	stale []*pair
 	// onlyHere are its offsets in the target where the source has none.
@@ -45,6 +48,8 @@ type position struct {
 	copied bool
 	// unchanged tells that from is what a mirror has noted last. So no other mirror had anything else to copy.
 	unchanged bool
+	// beyondNote tells that to has risen since a mirror has noted its copy.
+	beyondNote bool
 	// overruled tells that to was set back in the target, and that from has changed since it was noted.
 	overruled bool
 	// unfinished tells that to is the source's, and that its note is still an announcement, by which a second offset counts as a copy.
@@ -95,6 +100,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 		ours := m.target.FetchManyOffsets(ctx, inTarget...)
 		theirs := m.offsetsInSource(ctx, s, from, some)
 
+		running := slices.DeleteFunc(slices.Clone(some), func(name string) bool { return !hasMembers(to[name]) })
+		assigned := m.target.assignedTopics(ctx, running)
+
 		for _, name := range some {
 			_, listed := from[name]
 			if isDenied(fetchError(ours[name])) {
@@ -118,9 +126,9 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 				continue
 			}
 
-			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name])}
+			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name]), assigned: assigned[name]}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
-			g.noteMoved(hadMembers(to[name]), pairs, ours[name].Fetched)
+			g.noteMoved(hadMembers(to[name]), ours[name].Fetched)
 			g.onlyHere = positionsOnlyHere(pairs, theirs[name].Fetched, ours[name].Fetched)
 			g.noteOutdated()
 			g.stale = g.staleCopies(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
@@ -240,6 +248,7 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 			list = append(list, position{
 				pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies),
 				unchanged:  hasNote && noted.At == theirs.At,
+				beyondNote: hasNote && noted.At != noCopy && ours.At > noted.At && !isCopy(ours.Offset, copies),
 				overruled:  hasNote && noted.At != theirs.At && ours.At < noted.At,
 				unfinished: ours.At == theirs.At && isAnnouncement(noted.Offset),
 			})
@@ -259,16 +268,6 @@ func positionsOnlyHere(pairs map[string][]*pair, from, to kadm.OffsetResponses) 
 		}
 	}
 	return list
-}
-
-// noteMoved counts members for the mirrored topics only if the group has no others here.
-// If it has moved for orders in an earlier stage, its members tell nothing of its offsets in payments.
-func (g *group) noteMoved(hadMembers bool, pairs map[string][]*pair, here kadm.OffsetResponses) {
-	hasOtherTopics := slices.ContainsFunc(here.Sorted(), func(o kadm.OffsetResponse) bool { return o.At >= 0 && pairs[o.Topic] == nil })
-	hasReadOn := slices.ContainsFunc(g.positions, position.hasReadOn)
-
-	g.moved = hasReadOn || g.inTarget || hadMembers
-	g.readMirrored = hasReadOn || g.moved && !hasOtherTopics
 }
 
 // noteOutdated leaves out a group that has moved: the metadata is its consumers' then.
@@ -499,24 +498,15 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 	commits.SetLimit(commitsAtOnce)
 
 	for _, g := range groups {
-		var copies kadm.Offsets
-		for _, p := range g.positions {
-			if want := p.wanted(); p.to.At == want.At {
-				if g.moved { // The metadata is its consumers'.
-					want.Metadata = p.to.Metadata
-				}
-				copies.Add(want)
-			}
+		copies := g.renewable()
+		if len(copies) == 0 {
+			continue
 		}
 
-		if g.inTarget && !g.readMirrored && len(copies) > 0 {
+		if g.inTarget {
 			m.say.once("warning: group %q has members here, so its offsets in %q are not renewed. "+
 				"Unless a member reads those topics, they expire offsets.retention.minutes after they were copied: start its consumers for them soon",
 				g.name, slices.Sorted(maps.Keys(copies)))
-		}
-
-		// One that has only had members here, as in a rehearsal, is renewed too.
-		if g.inTarget || slices.ContainsFunc(g.positions, position.hasReadOn) || len(copies) == 0 {
 			continue
 		}
 
@@ -528,6 +518,26 @@ func (m *mirror) renewCopies(ctx context.Context, groups []group) error {
 		})
 	}
 	return commits.Wait()
+}
+
+// renewable returns the group's copies, but for the topics whose consumers run in the target, or may.
+// One that has only had members there, as in a rehearsal, is renewed too.
+func (g *group) renewable() (copies kadm.Offsets) {
+	for _, p := range g.positions {
+		if want := p.wanted(); p.to.At == want.At {
+			if g.moved { // The metadata is its consumers'.
+				want.Metadata = p.to.Metadata
+			}
+			copies.Add(want)
+		}
+	}
+
+	for _, p := range g.positions {
+		if topic := p.pair.to.topic; p.hasReadOn() || g.inTarget && g.readHere[topic] {
+			delete(copies, topic)
+		}
+	}
+	return copies
 }
 
 // commitAgain leaves a group alone that has got members meanwhile. They keep the offsets of the topics that they read.

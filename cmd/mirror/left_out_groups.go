@@ -11,7 +11,11 @@ import (
 // A pattern such as billing* looks as if it chose billing-eu, and no offset is copied after a cut-over.
 func (m *mirror) nameLeftOutGroups(ctx context.Context, s *survey) {
 	const mostNames = 10
-	if m.Groups.text == ".*" {
+
+	flags := "--groups " + shellWord(m.Groups.text)
+	if except := m.Groups.except; except != nil && except.text != "" {
+		flags += " --exclude-groups " + shellWord(except.text)
+	} else if m.Groups.text == ".*" {
 		return
 	}
 
@@ -23,13 +27,13 @@ func (m *mirror) nameLeftOutGroups(ctx context.Context, s *survey) {
 
 	readers, unknown := m.source.groupsThatRead(ctx, others, s.pairsByTopic())
 	if names := slices.Sorted(maps.Keys(unknown)); len(names) > 0 {
-		m.say.once("warning: --groups %s leaves out %s whose offsets cannot be read, such as %q: %v",
-			shellWord(m.Groups.text), count(len(names), "group"), names[:min(len(names), mostNames)], unknown[names[0]])
+		m.say.once("warning: %s leaves out %s whose offsets cannot be read, such as %q: %v",
+			flags, count(len(names), "group"), names[:min(len(names), mostNames)], unknown[names[0]])
 	}
 
 	if slices.Sort(readers); len(readers) > 0 {
-		m.say.once("warning: --groups %s leaves out %s with offsets in these topics, such as %q. A group that has not moved yet gets no offset after the cut-over",
-			shellWord(m.Groups.text), count(len(readers), "group"), readers[:min(len(readers), mostNames)])
+		m.say.once("warning: %s leaves out %s with offsets in these topics, such as %q. A group that has not moved yet gets no offset after the cut-over",
+			flags, count(len(readers), "group"), readers[:min(len(readers), mostNames)])
 	}
 }
 

@@ -21,7 +21,7 @@ func TestAGroupThatHasOnlyHadMembersHereIsRenewed(t *testing.T) {
 
 	groups := []group{
 		{name: "rehearsed", moved: true, positions: positions},
-		{name: "running", moved: true, readMirrored: true, inTarget: true, positions: positions},
+		{name: "running", moved: true, readHere: map[string]bool{"t": true}, inTarget: true, positions: positions},
 	}
 	must(t, m.renewCopies(t.Context(), groups))
 

@@ -53,8 +53,8 @@ func TestACopyEqualsWhatAnotherRegistryWritesInItsOwnWay(t *testing.T) {
 
 	m.expect(m.start(false), "")
 	m.expect(m.start(true), "")
-	if said := m.said.String(); said != "" {
-		t.Errorf("expected no warning, found %q", said)
+	if said := m.said.String(); strings.Count(said, "\n") != 1 || !strings.Contains(said, "takes no new schemas") {
+		t.Errorf("expected only the notice of the registry's mode, found %q", said)
 	}
 }
 

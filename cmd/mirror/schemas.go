@@ -113,6 +113,9 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 			return err
 		}
 		s.importing = true
+
+		s.say.line("the schema registry here takes no new schemas until a cut-over of all topics. "+
+			"If you do not go on to that, run `thermocline schema config --mode READWRITE%s`", s.flags)
 	}
 
 	// A schema's id is above those that it refers to, unless it was imported; copyVersion sees to that.

@@ -23,8 +23,8 @@ func committedAt(at int64, topics ...string) kadm.OffsetResponses {
 
 func TestMembersForAnEarlierStageDoNotVouchForAnOffsetThatTheSourceHasDropped(t *testing.T) {
 	pairs, here := map[string][]*pair{"t": {{}}}, committedAt(9, "earlier", "t")
-	g := group{inTarget: true}
-	g.noteMoved(true, pairs, here)
+	g := group{inTarget: true, assigned: []string{"earlier"}}
+	g.noteMoved(true, here)
 
 	if stale := g.staleCopies(pairs, nil, here, nil); len(stale) != 1 {
 		t.Errorf("expected the partition of t to be in doubt, found %d partitions", len(stale))

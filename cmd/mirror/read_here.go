@@ -1,0 +1,75 @@
+package mirror
+
+import (
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// One group id may serve several applications. If the consumer of orders has moved, that tells nothing of the
+// group's offsets in payments. So this file decides for each topic whether a group reads it in the target.
+
+// assignedTopics returns what the members of some groups read. A group is left out if that is not known, as during a
+// rebalance or after a failed request. Only its offsets can then show that it has moved.
+func (c *cluster) assignedTopics(ctx context.Context, groups []string) map[string][]string {
+	assigned := map[string][]string{}
+	if len(groups) == 0 { // That would describe all.
+		return assigned
+	}
+
+	classic, _ := c.DescribeGroups(ctx, groups...)
+	for name, g := range classic {
+		if topics := g.AssignedPartitions().Topics(); len(topics) > 0 {
+			assigned[name] = topics
+		}
+	}
+
+	others := slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return assigned[name] != nil })
+	if len(others) == 0 {
+		return assigned
+	}
+
+	described, _ := c.DescribeConsumerGroups(ctx, others...)
+	for name, g := range described {
+		if topics := g.AssignedPartitions().Topics(); len(topics) > 0 {
+			assigned[name] = topics
+		}
+	}
+	return assigned
+}
+
+// noteMoved finds out whether the group has read in the target, and which topics. here are all its offsets there.
+func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
+	hadMembers = hadMembers || g.inTarget
+	g.moved = hadMembers || slices.ContainsFunc(g.positions, position.hasReadOn)
+
+	g.readHere = map[string]bool{}
+	for _, topic := range g.assigned {
+		g.readHere[topic] = true
+	}
+	for _, p := range g.positions {
+		if p.hasReadOn() || hadMembers && p.beyondNote {
+			g.readHere[p.pair.to.topic] = true
+		}
+	}
+
+	var topics kadm.TopicsSet
+	here.Each(func(o kadm.OffsetResponse) {
+		if o.At >= 0 {
+			topics.Add(o.Topic, o.Partition)
+		}
+	})
+
+	// Former members can have read no other topic.
+	if hadMembers && g.assigned == nil && len(topics) == 1 {
+		g.readHere[topics.Topics()[0]] = true
+	}
+}
+
+// mayHaveCommitted tells whether an offset that is no copy can be that of the group's consumers in the target.
+// It is not if the members read other topics, and no note shows that the offset has changed since it was copied.
+func (g *group) mayHaveCommitted(ours kadm.Offset, copies kadm.OffsetResponses) bool {
+	_, hasNote := copies.Lookup(ours.Topic, ours.Partition)
+	return g.moved && (g.assigned == nil || hasNote || g.readHere[ours.Topic])
+}

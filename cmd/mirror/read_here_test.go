@@ -1,0 +1,97 @@
+package mirror
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"thermocline/wal/sleep"
+)
+
+// twoTopics are the mirrored partitions of a and b.
+func twoTopics() map[string][]*pair {
+	pairs := map[string][]*pair{}
+	for _, topic := range []string{"a", "b"} {
+		pairs[topic] = []*pair{{from: log{topic: topic, end: 300}, to: log{topic: topic, end: 300}}}
+	}
+	return pairs
+}
+
+func TestAGroupCountsAsMovedOnlyInTheTopicsThatItReadsHere(t *testing.T) {
+	for name, c := range map[string]struct {
+		hadMembers bool
+		assigned   []string
+		notes      kadm.OffsetResponses
+		refused    []string
+	}{
+		"members for one topic":         {hadMembers: true, assigned: []string{"a"}, refused: []string{"b"}},
+		"members for both":              {hadMembers: true, assigned: []string{"a", "b"}},
+		"former members":                {hadMembers: true, refused: []string{"a", "b"}},
+		"it has read on in one":         {notes: committedAt(50, "a"), refused: []string{"b"}},
+		"a later commit in the source":  {hadMembers: true, notes: committedAt(40, "a", "b")},
+		"the same, and never a member":  {notes: committedAt(40, "a", "b"), refused: []string{"a", "b"}},
+		"an offset of an unknown owner": {hadMembers: true, notes: committedAt(noCopy, "a", "b"), refused: []string{"a", "b"}},
+	} {
+		here := committedAt(200, "a", "b")
+		g := group{assigned: c.assigned, positions: positions(twoTopics(), committedAt(50, "a", "b"), here, c.notes)}
+		g.noteMoved(c.hadMembers, here)
+
+		var refused []string
+		for _, p := range g.positions {
+			if g.mayMiss(&p) {
+				refused = append(refused, p.pair.to.topic)
+			}
+		}
+		if slices.Sort(refused); !slices.Equal(refused, c.refused) {
+			t.Errorf("%s: expected refusals in %q, found %q", name, c.refused, refused)
+		}
+	}
+}
+
+func TestReadingOneTopicDoesNotKeepAnotherFromBeingRenewed(t *testing.T) {
+	copied, here := committedAt(50, "a", "b"), committedAt(50, "b")
+	maps.Copy(here, committedAt(200, "a"))
+
+	g := group{positions: positions(twoTopics(), copied, here, copied)}
+	g.noteMoved(false, here)
+
+	if topics := slices.Sorted(maps.Keys(g.renewable())); !slices.Equal(topics, []string{"b"}) {
+		t.Errorf("expected only b, found %q", topics)
+	}
+}
+
+func TestTheTopicsOfMembersAreFoundWithBothProtocols(t *testing.T) {
+	t.Parallel()
+	target := startBroker(t)
+	_, err := target.CreateTopics(t.Context(), 1, 1, nil, "read", "unread")
+	must(t, err)
+
+	address := target.raw.OptValue(kgo.SeedBrokers).([]string)[0]
+	connect(t, address, kgo.ConsumerGroup("classic"), kgo.ConsumeTopics("read"))
+
+	newProtocol := context.WithValue(t.Context(), "opt_in_kafka_next_gen_balancer_beta", true) //nolint:staticcheck // the client looks for this string
+	connect(t, address, kgo.ConsumerGroup("consumer"), kgo.ConsumeTopics("read"), kgo.WithContext(context.WithoutCancel(newProtocol)))
+
+	var assigned map[string][]string
+	for attempt := 0; len(assigned) < 2 && attempt < 1000 && sleep.For(t.Context(), idle); attempt++ {
+		assigned = target.assignedTopics(t.Context(), []string{"classic", "consumer", "absent"})
+	}
+
+	if expected := map[string][]string{"classic": {"read"}, "consumer": {"read"}}; !maps.EqualFunc(assigned, expected, slices.Equal) {
+		t.Errorf("expected %v, found %v", expected, assigned)
+	}
+}
+
+func TestAnExcludedGroupIsNotChosen(t *testing.T) {
+	groups := pattern{except: &pattern{}}
+	must(t, groups.Set("billing.*"))
+	must(t, groups.except.Set("billing-eu"))
+
+	if groups.matches("billing-eu") || !groups.matches("billing-us") {
+		t.Error("expected billing-us, and not billing-eu")
+	}
+}
