@@ -26,7 +26,10 @@ there again. Until then they keep new records in their logs. Their log, and
 
 Run it only if the store's objects are lost for good. If its disk is merely not
 mounted, all that is uploaded now vanishes once it is. If you have a copy, promote
-that instead.`,
+that instead.
+
+A site that was replaced stays closed. A promoted site has lost the record of its
+promotion too, so it cannot fence the old site any more, nor go back to it.`,
 		Example: `  thermocline store mark --config /etc/thermocline/broker.yaml --cluster 4dsQYQ2mRXa --store-id N7ZC2KXW`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -62,12 +65,14 @@ func markStore(cmd *cobra.Command, url string, mark format.Marker) (err error) {
 
 	err = marker.Create(cmd.Context(), store, mark)
 	if errors.Is(err, object.ErrExists) {
-		return fmt.Errorf("%s has a %s already, so nothing was changed. If the brokers refuse it, another cluster or a copier has written there", store, format.MarkerKey)
+		found, _ := marker.Read(cmd.Context(), store) // One that cannot be read has no ids to show.
+		return fmt.Errorf("%s has a %s already, of the cluster %q and the store %q, so nothing was changed. If those ids were mistyped, delete that object. "+
+			"If the brokers refuse it otherwise, another cluster or a copier has written there", store, format.MarkerKey, found.Cluster, found.ID)
 	}
 	if err != nil {
 		return fmt.Errorf("writing %s into %s: %w", format.MarkerKey, store, err)
 	}
 
-	cmd.PrintErrf("%s is marked as the store of cluster %s. Its brokers upload there within a minute, and `thermocline scrub --dry-run` names what is lost.\n", store, mark.Cluster)
+	cmd.PrintErrf("%s is marked as the store of cluster %s. If the ids are those of the brokers' log, they upload there within a minute, and `thermocline scrub --dry-run` names what is lost.\n", store, mark.Cluster)
 	return nil
 }

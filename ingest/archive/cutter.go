@@ -428,6 +428,9 @@ func (c *Cutter) write(ctx context.Context) error {
 		return err
 	}
 	sum := sha256.Sum256(content)
+
+	// Numbers also rise in a store that has lost all its objects. Tables, copies and restarting brokers tell incarnations apart by them.
+	cut.Number = max(c.o.View.Cuts().Newest, c.o.View.Cluster().Info.Restored.Cut)
 	if n := len(c.known); n > 0 {
 		nextTurn := c.stepped.Add(c.pause())
 		if !c.full && sum == c.content && nextTurn.Sub(c.put) <= Alive && c.known[n-1].snapshots != nil {

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"path"
 
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
@@ -37,6 +38,19 @@ func (g *Guarded) putConfirmed(ctx context.Context, key string, body object.Body
 		_, _ = g.Store.Delete(ctx, []string{key}) // The PUT fails all the same.
 	}
 	return err
+}
+
+// differsBetweenSites tells the keys under which a former site's copier may have put other content into an emptied store.
+// The registry would apply that site's entries, and a table would go on from that site's version. Checkpoints name their owner.
+func differsBetweenSites(key string) bool {
+	switch format.LayoutOf(key).Folder {
+	case format.FolderSchemaEntries, format.FolderSchemaPacks:
+		return true
+	case format.FolderTables:
+		return path.Ext(key) == ".json" // The other files have random names.
+	default:
+		return false
+	}
 }
 
 // confirmStore returns an outage of op, unless the store shows that it is the one that the cluster has used.

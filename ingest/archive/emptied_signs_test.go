@@ -85,3 +85,17 @@ func TestASnapshotThatCannotBeLookedUpConfirmsNothing(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckpointNumbersRiseInAStoreThatHasLostAll(t *testing.T) {
+	inBubble(t, 1, CutterOptions{Age: time.Minute, Delay: time.Hour}, func(w *cutting) {
+		w.after(5 * time.Minute)
+		before := w.views[0].Cuts().Newest
+
+		disk := memory.New(memory.Options{})
+		w.check(NewCutter(CutterOptions{Store: disk, View: w.views[0], Metadata: w.meta, Age: time.Minute}).write(w.ctx))
+
+		if found, err := Cuts(w.ctx, disk, "c"); err != nil || before < 2 || len(found) != 1 || found[0].Number != before+1 {
+			w.t.Errorf("expected the checkpoint after %d, found %v and %v", before, found, err)
+		}
+	})
+}

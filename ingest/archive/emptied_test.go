@@ -110,3 +110,15 @@ func TestAnUploadCountsOnlyIfTheStoreShowsAMarker(t *testing.T) {
 		}
 	}
 }
+
+func TestAnotherSitesNumberedObjectsAreNotReadFromAnEmptiedStore(t *testing.T) {
+	for _, key := range []string{format.FolderSchemaEntries.In("c") + "1", format.FolderTables.In("c") + "t/metadata/v1.metadata.json"} {
+		guarded, _, disk := emptiedStore()
+		if err := putInto(t, disk, key); err != nil {
+			t.Fatal(err)
+		}
+
+		_, err := guarded.GetRange(t.Context(), key, 0, make([]byte, 1))
+		expectOutage(t, err)
+	}
+}

@@ -69,6 +69,11 @@ func (g *Guarded) doubt() error {
 // GetRange implements object.Store.
 func (g *Guarded) GetRange(ctx context.Context, key string, offset int64, p []byte) (int, error) {
 	n, err := g.Store.GetRange(ctx, key, offset, p)
+	if err == nil && g.Marker != nil && differsBetweenSites(key) {
+		if err := g.confirmStore(ctx, "get", key); err != nil {
+			return 0, err
+		}
+	}
 	return n, g.unlessDoubted("get", key, err)
 }
 
