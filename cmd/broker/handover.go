@@ -171,6 +171,13 @@ func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
 		return err
 	}
 
+	// This process may never have seen the handover for which the shard has closed.
+	if h == nil {
+		if err := fence.CheckDeleted(ctx, partition.ClosedFor(r.State())); err != nil {
+			return err
+		}
+	}
+
 	// By then no broker begins the end of a transaction any more, and those that were begun are over.
 	if h.Closes() {
 		if !sleep.For(ctx, fence.Every()+transactionsEnd) || fence.Stored().ClosesFor() != h.ClosesFor() {

@@ -61,6 +61,9 @@ func (b *Broker) handover() *survey.Handover {
 	}
 
 	h := b.Store.Fence.Handover()
+	if !h.Closes() && b.Store.Fence != nil && b.Store.Fence.Stored().Closes() {
+		return &survey.Handover{Store: h.Store, Since: h.At.UnixMilli(), Cancelled: true}
+	}
 	if !h.Closes() {
 		return nil
 	}

@@ -400,8 +400,8 @@ func (p *Promotion) decide(ctx context.Context, h *storecopy.Handover, stage sto
 
 var (
 	errCancelled   = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
-	errStaysClosed = errors.New("the promotion is cancelled, but the old site refuses writes unless it has store.copy.url: " +
-		"run `thermocline promote --cancel` with an --old-store that responds, and keys that may write")
+	errStaysClosed = errors.New("the promotion is cancelled, but the old site refuses writes until its own store says so. " +
+		"Brokers with store.copy.url write that there once it responds. Else run `thermocline promote --cancel` with an --old-store that responds, and keys that may write")
 	errDecided = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
 )
 

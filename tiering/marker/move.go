@@ -120,7 +120,7 @@ func readStep(ctx context.Context, store object.Store, number int) (Step, error)
 
 func damagedStep(step Step, err error) error {
 	return fmt.Errorf("%s: %w. If the cluster uses this store, and no `thermocline store move` runs, make it store.url, remove store.next.url, "+
-		"and delete the folder %s in it", step.key(), err, StepPrefix)
+		"delete the folder %s in it, and restart the brokers one after the other", step.key(), err, StepPrefix)
 }
 
 // TakeStep writes a step unless its number is taken. It returns the step that has the number then.

@@ -28,6 +28,8 @@ type Handover struct {
 	Since int64  `json:"since_unix_milli"`
 	// Promoted is false while a planned promotion is under way.
 	Promoted bool `json:"promoted"`
+	// Cancelled tells that the copy has the cancellation, and the cluster's store not yet. Only that one opens shards.
+	Cancelled bool `json:"cancelled,omitempty"`
 	// Unreadable names a handover that cannot be read, and why. The fields above are empty then.
 	Unreadable string `json:"unreadable,omitempty"`
 	// Remedy says what to do about it.
@@ -46,6 +48,9 @@ func (c *Cluster) judgeHandover() (replaced bool) {
 	case h.Promoted:
 		c.find(Critical, "store", fmt.Sprintf("this site takes no writes: the copy %s was promoted, and is the cluster now", h.Store),
 			"Point the clients there. `thermocline promote --old-store URL`, run there, lists what only this site has. Then stop these brokers.")
+	case h.Cancelled:
+		c.find(Critical, "store", "a planned promotion was cancelled, and the shards that it has closed take no writes until this site's own store says so",
+			"See that the store responds. The brokers then open by themselves. If it is lost, promote the copy without --planned.")
 	default:
 		c.find(Critical, "store", fmt.Sprintf("this site takes no writes: a planned promotion of the copy %s is under way", h.Store),
 			"Wait for `thermocline promote` to end. If it was killed, run it again, or with --cancel.")

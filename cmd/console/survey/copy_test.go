@@ -52,3 +52,12 @@ func TestAFreshCopyThatCannotDeleteIsAFinding(t *testing.T) {
 		t.Errorf("expected a finding about erased records, found %+v", cluster.Findings)
 	}
 }
+
+func TestACancellationThatTheStoreLacksIsAFinding(t *testing.T) {
+	var c Cluster
+	c.Restore.Handover = &Handover{Cancelled: true}
+
+	if replaced := c.judgeHandover(); replaced || len(c.Findings) != 1 || !strings.Contains(c.Findings[0].What, "take no writes until") {
+		t.Errorf("expected a finding of closed shards, at a site that was not replaced, found %+v", c.Findings)
+	}
+}

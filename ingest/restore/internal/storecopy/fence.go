@@ -68,6 +68,8 @@ type Fence struct {
 type finding struct {
 	// handover is the last one that could be read, or nil.
 	handover atomic.Pointer[Handover]
+	// isOwnStore tells that it is the cluster's store, and not the copy, whose place may be emptied to be a copy again.
+	isOwnStore bool
 	// unreadable is set while the store has one that cannot.
 	unreadable atomic.Pointer[UnreadableError]
 }
@@ -85,7 +87,11 @@ func (f *finding) note(ctx context.Context, store object.Store, name string, h *
 	}
 
 	if h == nil && (f.handover.Load().Closes() || f.unreadable.Load() != nil) {
-		if err := checkRemoved(ctx, store); err != nil {
+		var token uint64
+		if f.isOwnStore {
+			token = f.handover.Load().ClosesFor()
+		}
+		if err := checkRemoved(ctx, store, token); err != nil {
 			return err
 		}
 	}
@@ -98,6 +104,8 @@ func (f *finding) note(ctx context.Context, store object.Store, name string, h *
 // NewFence returns a Fence that knows nothing before Run.
 func NewFence(o FenceOptions) *Fence {
 	f := &Fence{o: o, reading: make(chan struct{}, 1)}
+	f.stored.isOwnStore = true
+
 	if f.looked.Add(1); o.OpenCopy != nil {
 		f.looked.Add(1)
 	}
@@ -222,7 +230,7 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
 	if h == nil && err == nil && proof && !f.o.InProcess {
-		err = checkRemoved(ctx, f.o.Store)
+		err = checkRemoved(ctx, f.o.Store, 0)
 	}
 	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
 		return nil, err
@@ -234,11 +242,26 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 
 // checkRemoved fails if a handover has vanished together with the store's marker. Then nobody has undone the
 // promotion: the bucket is empty, its disk is not mounted, or something else responds in its place.
-func checkRemoved(ctx context.Context, store object.Store) error {
-	if _, err := store.Head(ctx, format.MarkerKey); err != nil {
+//
+// It also fails for a marker that is younger than the handover's token, which is a time, unless that is 0.
+// `store mark` or a copier has then written it into a store that was emptied since.
+func checkRemoved(ctx context.Context, store object.Store, token uint64) error {
+	info, err := store.Head(ctx, format.MarkerKey)
+	if err == nil && token > 0 && info.ModifiedUnixMilli > int64(token) {
+		err = errors.New("its marker was written after the site had closed. If that promotion was cancelled, run `thermocline promote --cancel` with --old-store")
+	}
+	if err != nil {
 		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the store has no handover, and is not known to be the cluster's: %s", err.Error()))
 	}
 	return nil
+}
+
+// CheckDeleted is for a shard that has closed for a token, when the store has no handover. It fails unless somebody has deleted that.
+func (f *Fence) CheckDeleted(ctx context.Context, token uint64) error {
+	if f.o.InProcess {
+		return nil
+	}
+	return checkRemoved(ctx, f.o.Store, token)
 }
 
 // Stored is what the cluster's store had at the last look, or nil.
@@ -300,6 +323,8 @@ func (f *Fence) report() {
 	switch {
 	case now != nil && (before == nil || before.Error() != now.Error()):
 		f.o.Logger.Warn(now.Error())
+	case now == nil && before != nil && f.Stored().Closes():
+		f.o.Logger.Info("the promotion was cancelled: this site takes writes again once that is written to its own store")
 	case now == nil && before != nil:
 		f.o.Logger.Info("the promotion was cancelled, or its handover deleted: this site takes writes again")
 	}
