@@ -114,6 +114,12 @@ func KeepDefaults(ctx context.Context, s Store, restored Restoration, id BrokerI
 	return kept, err
 }
 
+// DefaultsNotKept returns the former defaults that a broker's file undercuts, and that are not set for all brokers.
+func DefaultsNotKept(restored Restoration, all, file map[string]string) map[string]string {
+	former, _ := decodeDefaults(restored.Defaults) // KeepDefaults reports that.
+	return undercutByFile(former, all, file)
+}
+
 // KeptDefaultsThatUndercut returns the former defaults that are set for all brokers, and remove records which a broker's file would keep.
 func KeptDefaultsThatUndercut(restored Restoration, all, file map[string]string) map[string]string {
 	former, _ := decodeDefaults(restored.Defaults) // KeepDefaults reports that.

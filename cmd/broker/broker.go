@@ -297,6 +297,7 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 	if err := keepDefaults(ctx, b, info.Restored); err != nil {
 		return "", err
 	}
+	isNew := !datadir.TookPart(b.cfg.DataDir)
 	if err := b.dir.Join(info.Life()); err != nil {
 		return "", err
 	}
@@ -304,7 +305,7 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 		return "", err
 	}
 
-	warnOfKeptDefaults(b, info.Restored)
+	warnOfDefaults(b, info.Restored, isNew)
 	return info.ID, nil
 }
 

@@ -30,7 +30,7 @@ func (p *promoting) warnOfFile(plan *restore.Plan, say func(format string, args 
 
 	kept, _ := metadata.UndercutDefaults(archive.Rows(plan.Cut), c.Values()) // The brokers report rows that cannot be read.
 	for _, name := range slices.Sorted(maps.Keys(kept)) {
-		say("WARNING: %s would remove records that the old site keeps. If its broker runs 0.4.0 or later, it sets %s=%s for the cluster when it starts. "+
+		say("WARNING: %s would remove records that the old site keeps. If its broker runs 0.4.0 or later, and is among the first cluster.brokers to start, it sets %s=%s for the cluster. Else mend the file first. "+
 			"`thermocline cluster config` changes that.", p.file, name, kept[name])
 	}
 }
