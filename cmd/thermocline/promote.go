@@ -172,6 +172,9 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	if err := config.CheckFile(p.file); err != nil {
 		return fmt.Errorf("no broker would start with that file, so this run has changed nothing: %w", err)
 	}
+	if err := checkStandbys(cmd.Context(), p.file); err != nil {
+		return fmt.Errorf("%w, or stop the others too. This run has changed nothing", err)
+	}
 
 	began := time.Now()
 	_ = p.askCopyOfOtherSite(cmd.Context(), promotion) // Planned refuses, unless an earlier run has closed the old site already.
@@ -234,6 +237,10 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	report.Skipped = skipped
 	if err := p.print(cmd, report); err != nil {
 		return err
+	}
+
+	if err := checkStandbys(ctx, p.file); err != nil {
+		promotion.Say("WARNING: %v", err)
 	}
 
 	promotion.Say(jobsWithOwnPositions)

@@ -137,6 +137,10 @@ func (r retirement) checkTables(ctx context.Context) (n int64, err error) {
 
 // checkHealth fails while the brokers see a grave fault of the store, such as that they use different ones.
 func (r retirement) checkHealth(ctx context.Context) error {
+	if err := restore.CheckKeepsObjects(ctx, r.store); err != nil {
+		return err
+	}
+
 	c, err := r.brokers.Cluster(ctx)
 	if err != nil {
 		return err

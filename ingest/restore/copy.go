@@ -64,6 +64,8 @@ var (
 	OpenReadOnly = storecopy.OpenReadOnly
 	// WarnOfCopyBucket tells what in a bucket's configuration harms a copy.
 	WarnOfCopyBucket = storecopy.WarnOfBucket
+	// CheckKeepsObjects fails for a store whose bucket is set to delete objects.
+	CheckKeepsObjects = storecopy.CheckKeepsObjects
 	// CopyStateKey is the key of a copy's CopyState.
 	CopyStateKey = storecopy.StateKey
 	// PromotedKey is the key of the object that ends a copier.

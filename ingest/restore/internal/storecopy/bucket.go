@@ -2,6 +2,7 @@ package storecopy
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"thermocline/tiering/object"
@@ -12,6 +13,8 @@ import (
 const (
 	// maintainEvery is the pause between two runs of maintainBucket, and maintainWithin bounds each of its steps.
 	maintainEvery, maintainWithin = time.Hour, 30 * time.Second
+	// purgeEvery is the pause between two listings of all versions, and purgeWithin bounds one.
+	purgeEvery, purgeWithin = 6 * time.Hour, 5 * time.Minute
 	// abortAge is how old an upload must be to count as cut off: longer than any takes, since `--verify` may run beside the copier.
 	abortAge = 24 * time.Hour
 )
@@ -27,8 +30,8 @@ func (c *Copier) maintainBucket(ctx context.Context) {
 	if err := c.abortUploads(ctx); err != nil && ctx.Err() == nil {
 		c.o.Say("WARNING: the destination %s may keep parts of uploads that were cut off: %v", c.o.To, err)
 	}
-	if err := c.deleteOldStates(ctx); err != nil && ctx.Err() == nil {
-		c.o.Say("WARNING: the destination %s keeps old versions of %s: %v", c.o.To, StateKey(c.cluster), err)
+	if err := c.deleteOldVersions(ctx); err != nil && ctx.Err() == nil {
+		c.o.Say("WARNING: the destination %s keeps old versions of objects, erased records too: %v", c.o.To, err)
 	}
 }
 
@@ -59,20 +62,38 @@ func (c *Copier) abortUploads(ctx context.Context) error {
 	return err
 }
 
-// deleteOldStates acts only under versions=delete. The state is replaced thousands of times a day, and stores limit an object's versions.
-func (c *Copier) deleteOldStates(ctx context.Context) error {
+// deleteOldVersions acts only under versions=delete. The state is replaced thousands of times a day, and stores limit
+// an object's versions. Other objects have old versions only from before that was set, or after a crash.
+func (c *Copier) deleteOldVersions(ctx context.Context) error {
 	versions, ok := object.As[object.Versions](c.given.To)
 	if !ok {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, maintainWithin)
+	prefixes, within := stateKeys(c.cluster), maintainWithin
+	if time.Since(c.purged) >= purgeEvery {
+		c.purged = time.Now()
+		prefixes, within = []string{c.cluster + "/"}, purgeWithin
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 
-	for _, key := range stateKeys(c.cluster) {
-		if err := versions.DeleteOldVersions(ctx, key); err != nil {
+	for _, prefix := range prefixes {
+		if err := versions.DeleteOldVersions(ctx, prefix); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// CheckKeepsObjects fails for a store whose bucket is set to delete the cluster's objects. Brokers would say so only minutes after a move.
+func CheckKeepsObjects(ctx context.Context, store object.Store) error {
+	notices, err := object.Inspect(ctx, store)
+	for _, n := range notices {
+		if n.Severity == object.Danger {
+			return fmt.Errorf("the new store %s: %s", store, n)
+		}
+	}
+	return err
 }

@@ -48,13 +48,28 @@ func TestACopierWarnsOfABucketThatDeletesObjectsOrKeepsErasedOnes(t *testing.T) 
 	}
 }
 
-func TestACopierDeletesTheOldVersionsOfItsStateAndItsSpare(t *testing.T) {
-	to := &configured{}
-	roundInto(t, to)
+func TestACopierDeletesAllOldVersionsFirstAndThenThoseOfItsState(t *testing.T) {
+	to := &configured{Store: memory.New(memory.Options{})}
+	c := New(Options{To: to})
+	c.cluster = movedCluster
 
-	if expected := []string{spareKey(movedCluster), StateKey(movedCluster)}; !slices.Equal(to.prefixes, expected) {
+	must(t, c.deleteOldVersions(t.Context()))
+	must(t, c.deleteOldVersions(t.Context()))
+
+	if expected := []string{movedCluster + "/", spareKey(movedCluster), StateKey(movedCluster)}; !slices.Equal(to.prefixes, expected) {
 		t.Errorf("expected deletions below %q, found %q", expected, to.prefixes)
 	}
+}
+
+func TestAClusterDoesNotMoveIntoABucketThatDeletesItsObjects(t *testing.T) {
+	inMoveScene(t, func(s *moveScene) {
+		o := s.options(nil)
+		o.To = &configured{Store: s.next, notices: []object.Notice{{Severity: object.Danger, Found: "it has a rule"}}}
+
+		if err := s.move(o); err == nil || !strings.Contains(err.Error(), "it has a rule") || len(s.next.Keys()) > 0 {
+			s.t.Errorf("expected a refusal and no object, found %v and %q", err, s.next.Keys())
+		}
+	})
 }
 
 func TestACopierWarnsOfOldVersionsThatItMayNotDelete(t *testing.T) {

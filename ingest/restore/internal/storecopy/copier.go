@@ -90,8 +90,8 @@ type Copier struct {
 	following bool
 	// warnedOfStore tells that the operator has heard that the copy cannot be promoted where it is.
 	warnedOfStore bool
-	// maintained is when maintainBucket has last run.
-	maintained time.Time
+	// maintained is when maintainBucket has last run, and purged when that has last listed all versions.
+	maintained, purged time.Time
 
 	sweeper sweeper
 }

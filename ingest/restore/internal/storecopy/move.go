@@ -244,6 +244,10 @@ func (m *Mover) begin(ctx context.Context) (err error) {
 		return fmt.Errorf("nothing was moved: %w", err)
 	}
 
+	if err := CheckKeepsObjects(ctx, m.o.To); err != nil {
+		return fmt.Errorf("nothing was moved: %w", err)
+	}
+
 	if m.inherited = there.State == marker.Filling && there.Cluster == m.cluster; !m.inherited {
 		if err := m.checkEmpty(ctx); err != nil {
 			return err
