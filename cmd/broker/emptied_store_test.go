@@ -171,3 +171,18 @@ func TestTheLossOfTheMarkerAloneStopsNoUpload(t *testing.T) {
 	s.produce()
 	s.awaitUploaded()
 }
+
+// The catalog reads tables through that store, and a promoted store's marker proves nothing.
+func TestAPromotedSiteReadsTablesThroughItsColdStore(t *testing.T) {
+	t.Parallel()
+	s := secondSite(t, func(*firstSite) {})
+	s.size, s.settings = 1, []string{"store.url", "file:///promoted"}
+	s.addBroker()
+
+	b := s.brokers[0]
+	key := format.FolderTables.In(b.view.Cluster().Info.ID) + "t/metadata/v1.metadata.json"
+	s.must(s.store.Put(t.Context(), key, strings.NewReader("{}"), object.PutOptions{CRC32C: object.CRC32C([]byte("{}"))}))
+
+	_, err := b.cold.GetRange(t.Context(), key, 0, make([]byte, 2))
+	s.must(err)
+}

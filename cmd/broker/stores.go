@@ -260,7 +260,7 @@ func (b *Broker) checkStore(ctx context.Context, clusterID string) error {
 	if err := b.marker.Start(ctx); err != nil {
 		return err
 	}
-	b.uploads.Marker, b.cold = b.marker, &archive.Guarded{Store: b.cold, Marker: b.marker}
+	b.uploads.Marker, b.cold = b.marker, &archive.Guarded{Store: b.cold, View: b.view, Marker: b.marker}
 	if b.dir != nil && b.marker.Doubt() == nil {
 		if err := survivor.CheckStart(ctx, b.uploads, b.view.Cluster(), b.dir.Recovered()); err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 
 func storeMark() *cobra.Command {
 	var file, url string
-	var mark format.Marker
+	mark := format.Marker{Remade: true}
 
 	cmd := &cobra.Command{
 		Use:   "mark --config FILE --cluster ID --store-id ID",

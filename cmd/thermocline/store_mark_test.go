@@ -22,7 +22,7 @@ func TestStoreMarkMarksOnlyAStoreWithoutAMarker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if found, err := marker.Read(t.Context(), store); err != nil || found != (format.Marker{Cluster: "-c", ID: "first"}) {
+	if found, err := marker.Read(t.Context(), store); err != nil || found != (format.Marker{Cluster: "-c", ID: "first", Remade: true}) {
 		t.Errorf("expected the first marker, found %+v, %v", found, err)
 	}
 }

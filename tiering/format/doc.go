@@ -42,7 +42,8 @@
 //	{"v":1,"cluster":"<cluster id>","id":"<the store's own id>"}
 //
 // The id is drawn with the marker; the cluster's metadata (row "store") names
-// it once the marker is there.
+// it once the marker is there. `store mark` writes a lost one again, with
+// "remade":true.
 //
 // # Segment
 //

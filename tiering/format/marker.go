@@ -25,6 +25,8 @@ type Marker struct {
 	ID string
 	// MovedTo names the store that the cluster has left this one for; else it is empty.
 	MovedTo string
+	// Remade tells that `thermocline store mark` has written it, into a store that may have lost all else.
+	Remade bool
 }
 
 type markerJSON struct {
@@ -32,6 +34,7 @@ type markerJSON struct {
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
 	MovedTo string `json:"moved_to,omitempty"`
+	Remade  bool   `json:"remade,omitempty"`
 }
 
 // Encode returns the object's bytes.
@@ -40,7 +43,7 @@ func (m Marker) Encode() []byte {
 	if m.MovedTo != "" {
 		version = markerMovedVersion
 	}
-	b, err := json.Marshal(markerJSON{V: version, Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo})
+	b, err := json.Marshal(markerJSON{V: version, Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo, Remade: m.Remade})
 	if err != nil {
 		panic(fmt.Sprintf("format: encoding a marker: %v", err)) // programmer error: strings and a number encode
 	}
@@ -65,5 +68,5 @@ func DecodeMarker(b []byte) (Marker, error) {
 	if m.V < 1 || m.Cluster == "" || m.ID == "" {
 		return Marker{}, fmt.Errorf("%s: expected a version, a cluster and an id, found %q: %w", MarkerKey, b, ErrCorrupt)
 	}
-	return Marker{Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo}, nil
+	return Marker{Cluster: m.Cluster, ID: m.ID, MovedTo: m.MovedTo, Remade: m.Remade}, nil
 }

@@ -51,6 +51,8 @@ type Fence struct {
 	o FenceOptions
 	// stored is what the cluster's store has, and copied what the copy has.
 	stored, copied finding
+	// lost is the token of a handover that has vanished with all of the cluster's store, or 0.
+	lost atomic.Uint64
 	// storeRead tells that a look into the cluster's store has succeeded.
 	storeRead atomic.Bool
 	// copyAsked tells that the first look into the copy has ended, whatever came of it.
@@ -68,8 +70,6 @@ type Fence struct {
 type finding struct {
 	// handover is the last one that could be read, or nil.
 	handover atomic.Pointer[Handover]
-	// isOwnStore tells that it is the cluster's store, and not the copy, whose place may be emptied to be a copy again.
-	isOwnStore bool
 	// unreadable is set while the store has one that cannot.
 	unreadable atomic.Pointer[UnreadableError]
 }
@@ -87,11 +87,7 @@ func (f *finding) note(ctx context.Context, store object.Store, name string, h *
 	}
 
 	if h == nil && (f.handover.Load().Closes() || f.unreadable.Load() != nil) {
-		var token uint64
-		if f.isOwnStore {
-			token = f.handover.Load().ClosesFor()
-		}
-		if err := checkRemoved(ctx, store, token); err != nil {
+		if err := checkRemoved(ctx, store); err != nil {
 			return err
 		}
 	}
@@ -104,8 +100,6 @@ func (f *finding) note(ctx context.Context, store object.Store, name string, h *
 // NewFence returns a Fence that knows nothing before Run.
 func NewFence(o FenceOptions) *Fence {
 	f := &Fence{o: o, reading: make(chan struct{}, 1)}
-	f.stored.isOwnStore = true
-
 	if f.looked.Add(1); o.OpenCopy != nil {
 		f.looked.Add(1)
 	}
@@ -230,7 +224,13 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 
 	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
 	if h == nil && err == nil && proof && !f.o.InProcess {
-		err = checkRemoved(ctx, f.o.Store, 0)
+		err = checkRemoved(ctx, f.o.Store)
+	}
+	if token := cmp.Or(f.Stored().ClosesFor(), f.lost.Load()); h == nil && err == nil && token != 0 {
+		err = f.CheckDeleted(ctx, token)
+	}
+	if h != nil {
+		f.lost.Store(0)
 	}
 	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
 		return nil, err
@@ -242,26 +242,11 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 
 // checkRemoved fails if a handover has vanished together with the store's marker. Then nobody has undone the
 // promotion: the bucket is empty, its disk is not mounted, or something else responds in its place.
-//
-// It also fails for a marker that is younger than the handover's token, which is a time, unless that is 0.
-// `store mark` or a copier has then written it into a store that was emptied since.
-func checkRemoved(ctx context.Context, store object.Store, token uint64) error {
-	info, err := store.Head(ctx, format.MarkerKey)
-	if err == nil && token > 0 && info.ModifiedUnixMilli > int64(token) {
-		err = errors.New("its marker was written after the site had closed. If that promotion was cancelled, run `thermocline promote --cancel` with --old-store")
-	}
-	if err != nil {
+func checkRemoved(ctx context.Context, store object.Store) error {
+	if _, err := store.Head(ctx, format.MarkerKey); err != nil {
 		return object.NewError("head", format.MarkerKey, object.ErrUnavailable, fmt.Errorf("the store has no handover, and is not known to be the cluster's: %s", err.Error()))
 	}
 	return nil
-}
-
-// CheckDeleted is for a shard that has closed for a token, when the store has no handover. It fails unless somebody has deleted that.
-func (f *Fence) CheckDeleted(ctx context.Context, token uint64) error {
-	if f.o.InProcess {
-		return nil
-	}
-	return checkRemoved(ctx, f.o.Store, token)
 }
 
 // Stored is what the cluster's store had at the last look, or nil.
@@ -280,10 +265,13 @@ func (f *Fence) Handover() *Handover {
 	return stored
 }
 
-// Unreadable tells of a handover in either store that cannot be read, or is nil. A nil Fence knows of none.
+// Unreadable tells of a handover in either store that cannot be read or is lost, or is nil. A nil Fence knows of none.
 func (f *Fence) Unreadable() *UnreadableError {
 	if f == nil {
 		return nil
+	}
+	if f.lost.Load() != 0 {
+		return errHandoverLost
 	}
 	return cmp.Or(f.stored.unreadable.Load(), f.copied.unreadable.Load())
 }

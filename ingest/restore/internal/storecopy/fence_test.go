@@ -116,17 +116,10 @@ func TestAReplacedSiteCannotHarmItsStore(t *testing.T) {
 // The bucket looks empty while its disk is not mounted, or something else responds in its place.
 func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, own := t.Context(), faulty.New(memory.New(memory.Options{}), 1)
-		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
+		ctx, own := t.Context(), memory.New(memory.Options{})
 		must(t, WriteHandover(ctx, own, cluster, "old", (*Handover)(nil).Next(Replaced, "b")))
 		f := runFence(t, own, nil)
 
-		own.SetHook(func(op faulty.Op) error {
-			if op.Key == format.MarkerKey {
-				return object.NewError("head", op.Key, object.ErrNotFound, nil)
-			}
-			return nil
-		})
 		must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
 		if twoLooks(); f.Refusal() == nil {
 			t.Error("a store without a marker has opened the site again")
@@ -135,7 +128,7 @@ func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 			t.Errorf("after a restart: expected an outage, found %v", err)
 		}
 
-		own.SetHook(nil)
+		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
 		if twoLooks(); f.Refusal() != nil {
 			t.Errorf("the operator has deleted the handover: expected no refusal, found %v", f.Refusal())
 		}
