@@ -185,20 +185,17 @@ func (c *choice) goneGroups(from, to kadm.ListedGroups) (gone []string) {
 }
 
 // staleCopies returns the partitions in which a group has an offset that may be a copy, and none in the source.
-// A group that has moved, and read on in any partition, has none.
 func (g *group) staleCopies(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) (stale []*pair) {
+	own := g.ownTopics(pairs, from, to, copies)
+
 	for topic, offsets := range to {
 		for _, p := range pairs[topic] {
 			ours, committed := offsets[p.to.partition]
-			if !committed || ours.At < 0 {
+			if !committed || ours.At < 0 || own[topic] {
 				continue
 			}
 
 			copied := isCopy(ours.Offset, copies)
-			if !copied && g.mayHaveCommitted(ours.Offset, copies) {
-				return nil
-			}
-
 			theirs, kept := from.Lookup(topic, p.from.partition)
 			if gone := !kept || theirs.At < 0; gone && (copied || ours.At > p.from.start) {
 				stale = append(stale, p)

@@ -366,7 +366,7 @@ func (m *mirror) followGroups(ctx context.Context, s *survey, groups []group, fo
 			}
 		}
 
-		if g.moved && len(due) > 0 {
+		if slices.ContainsFunc(due.Sorted(), func(o kadm.Offset) bool { return g.readHere[o.Topic] }) {
 			m.say.once("warning: group %q has read in the target, and now gets the offsets that it has in the source: if it has moved, leave it out (--groups)", g.name)
 		}
 		commits.Go(func() error {

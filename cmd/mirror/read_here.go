@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -39,7 +40,7 @@ func (c *cluster) assignedTopics(ctx context.Context, groups []string) map[strin
 	return assigned
 }
 
-// noteMoved finds out whether the group has read in the target, and which topics. here are all its offsets there.
+// noteMoved finds out whether the group has read in the target, and which topics. here are its offsets there.
 func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
 	hadMembers = hadMembers || g.inTarget
 	g.moved = hadMembers || slices.ContainsFunc(g.positions, position.hasReadOn)
@@ -61,15 +62,31 @@ func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
 		}
 	})
 
-	// Former members can have read no other topic.
-	if hadMembers && g.assigned == nil && len(topics) == 1 {
+	// Former members have read its only topic. Without notes, nothing else would let a group that has moved pass.
+	if hadMembers && !g.inTarget && len(topics) == 1 {
 		g.readHere[topics.Topics()[0]] = true
 	}
 }
 
-// mayHaveCommitted tells whether an offset that is no copy can be that of the group's consumers in the target.
-// It is not if the members read other topics, and no note shows that the offset has changed since it was copied.
-func (g *group) mayHaveCommitted(ours kadm.Offset, copies kadm.OffsetResponses) bool {
-	_, hasNote := copies.Lookup(ours.Topic, ours.Partition)
-	return g.moved && (g.assigned == nil || hasNote || g.readHere[ours.Topic])
+// ownTopics returns those of the mirrored topics in which the group's offsets in the target are its consumers'.
+// If the source has none of the group's offsets, it is new or was cleaned up there, and one commit here shows that for all.
+func (g *group) ownTopics(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) map[string]bool {
+	inSource := slices.ContainsFunc(from.Sorted(), func(o kadm.OffsetResponse) bool { return o.At >= 0 })
+	own := maps.Clone(g.readHere)
+
+	for _, ours := range to.Sorted() {
+		if !g.moved || pairs[ours.Topic] == nil || ours.At < 0 || isCopy(ours.Offset, copies) {
+			continue
+		}
+
+		_, hasNote := copies.Lookup(ours.Topic, ours.Partition)
+		own[ours.Topic] = own[ours.Topic] || hasNote
+
+		if !inSource && (g.assigned == nil || own[ours.Topic]) {
+			for topic := range to {
+				own[topic] = true
+			}
+		}
+	}
+	return own
 }

@@ -52,6 +52,29 @@ func TestAGroupCountsAsMovedOnlyInTheTopicsThatItReadsHere(t *testing.T) {
 	}
 }
 
+func TestAnOffsetThatTheSourceHasDroppedIsJudgedByItsOwnTopic(t *testing.T) {
+	here := committedAt(50, "b")
+	maps.Copy(here, committedAt(200, "a"))
+
+	for name, c := range map[string]struct {
+		from, notes kadm.OffsetResponses
+		stale       int
+	}{
+		"it has read on in the other topic": {committedAt(50, "a"), committedAt(50, "a", "b"), 1},
+		"its note has expired":              {committedAt(50, "a"), committedAt(50, "a"), 1},
+		"it was cleaned up in the source":   {nil, committedAt(50, "a", "b"), 0},
+		"it is new":                         {nil, nil, 0},
+	} {
+		pairs := twoTopics()
+		g := group{positions: positions(pairs, c.from, here, c.notes)}
+		g.noteMoved(true, here)
+
+		if stale := g.staleCopies(pairs, c.from, here, c.notes); len(stale) != c.stale {
+			t.Errorf("%s: expected %d partitions in doubt, found %d", name, c.stale, len(stale))
+		}
+	}
+}
+
 func TestReadingOneTopicDoesNotKeepAnotherFromBeingRenewed(t *testing.T) {
 	copied, here := committedAt(50, "a", "b"), committedAt(50, "b")
 	maps.Copy(here, committedAt(200, "a"))
