@@ -227,7 +227,8 @@ func (s *survey) checkStale(groups []group) {
 
 // mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
 func (g *group) mayMiss(p *position) bool {
-	return !g.readHere[p.pair.to.topic] && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
+	hasMoved := g.readHere[p.pair.to.topic] || g.hadOneTopic
+	return !hasMoved && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
 }
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.

@@ -30,6 +30,8 @@ type group struct {
 	// moved tells that it is known to have read in the target, and readHere has the topics of which that is known.
 	moved    bool
 	readHere map[string]bool
+	// hadOneTopic tells of former members, and of offsets in only one topic. Without notes, that alone explains an offset that is ahead.
+	hadOneTopic bool
 	// assigned are the topics of its members in the target, or nil if none is known.
 	assigned  []string
 	positions []position

@@ -62,10 +62,7 @@ func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
 		}
 	})
 
-	// Former members have read its only topic. Without notes, nothing else would let a group that has moved pass.
-	if hadMembers && !g.inTarget && len(topics) == 1 {
-		g.readHere[topics.Topics()[0]] = true
-	}
+	g.hadOneTopic = hadMembers && !g.inTarget && len(topics) == 1
 }
 
 // ownTopics returns those of the mirrored topics in which the group's offsets in the target are its consumers'.
