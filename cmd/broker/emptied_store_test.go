@@ -82,7 +82,7 @@ func (s *firstSite) awaitRefusal() (said string) {
 func (s *firstSite) awaitUploaded() {
 	until(s.t, func() error {
 		if s.brokers[0].replicas.All()[0].State().Status().Hot > 0 {
-			return errors.New("records are not uploaded")
+			return errors.Join(errors.New("records are not uploaded"), s.brokers[0].uploads.Failure())
 		}
 		return nil
 	})
@@ -154,7 +154,7 @@ func TestAPromotedStoreTakesUploadsAfterTheLossOfItsSnapshots(t *testing.T) {
 	cluster := s.brokers[0].view.Cluster().Info.ID
 
 	s.must(store.Put(t.Context(), format.FolderCopyState.In(cluster), strings.NewReader(""), object.PutOptions{}))
-	snapshots := slices.DeleteFunc(store.disk.Load().Keys(), func(key string) bool { return format.LayoutOf(key).Folder != format.KindSnapshot.Folder() })
+	snapshots := slices.DeleteFunc(slices.Clone(store.disk.Load().Keys()), func(key string) bool { return format.LayoutOf(key).Folder != format.KindSnapshot.Folder() })
 	_, err := store.Delete(t.Context(), snapshots)
 	s.must(err)
 

@@ -61,7 +61,7 @@ func TestARoundOfAMoveFailsIfTheOldStoreIsEmptiedMeanwhile(t *testing.T) {
 
 		m := NewMover(s.options(func(_ int64, op faulty.Op) error {
 			if op.Kind == object.OpPut && op.Key == segment {
-				return remove(ctx, s.old, s.old.Keys())
+				return remove(ctx, s.old, slices.Clone(s.old.Keys()))
 			}
 			return nil
 		}))

@@ -78,7 +78,7 @@ func TestAClusterDoesNotMoveOutOfAStoreThatIsBackEmpty(t *testing.T) {
 		s.must(m.begin(ctx))
 
 		// The brokers of this scene go on writing, so the store lists objects.
-		s.must(remove(ctx, s.old, s.old.Keys()))
+		s.must(remove(ctx, s.old, slices.Clone(s.old.Keys())))
 		sleep.For(ctx, time.Second)
 		err := m.switchOver(ctx)
 
