@@ -64,6 +64,9 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 			for _, topic := range req.Topics {
 				c.fetchedPartitions.Add(int64(len(topic.Partitions)))
 			}
+			if waitsForRecords(req) {
+				fake.SleepControl(func() { <-t.Context().Done() })
+			}
 			if serve != nil && len(req.Topics) > 0 {
 				return respondToFetch(req, serve), nil, true
 			}
@@ -71,6 +74,18 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 		return nil, nil, false
 	})
 	return c
+}
+
+// waitsForRecords tells a long poll at the log's end. A consumer would repeat it without a pause if it got a response at once.
+func waitsForRecords(req *kmsg.FetchRequest) bool {
+	for _, topic := range req.Topics {
+		for _, p := range topic.Partitions {
+			if p.FetchOffset != 3 {
+				return false
+			}
+		}
+	}
+	return len(req.Topics) > 0 && req.MaxWaitMillis > 0
 }
 
 func (c *wideCluster) listOffsets(req *kmsg.ListOffsetsRequest) kmsg.Response {
