@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"thermocline/cmd/cli"
-	"thermocline/cmd/config"
 	"thermocline/cmd/internal/skip"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
@@ -169,11 +168,8 @@ func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
 }
 
 func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion) error {
-	if err := config.CheckFile(p.file); err != nil {
-		return fmt.Errorf("no broker would start with that file, so this run has changed nothing: %w", err)
-	}
-	if err := checkStandbys(cmd.Context(), p.file); err != nil {
-		return fmt.Errorf("%w, or stop the others too. This run has changed nothing", err)
+	if err := p.checkSiteCanStart(cmd.Context(), promotion); err != nil {
+		return err
 	}
 
 	began := time.Now()

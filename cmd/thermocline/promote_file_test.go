@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 
 	"thermocline/ingest/restore"
@@ -38,15 +40,39 @@ func TestPromoteWarnsOfAFileWithWhichNoBrokerStarts(t *testing.T) {
 }
 
 // The running site would be closed for good before anybody learns that this one cannot start.
-func TestAPlannedPromotionRefusesAMisspeltSettingFirst(t *testing.T) {
-	var p promoting
-	p.file = filepath.Join(t.TempDir(), "broker.yaml")
-	if err := os.WriteFile(p.file, []byte("log.retention.huors: 1\n"), 0o600); err != nil {
+// Once that has happened, a refusal would leave no site that takes writes.
+func TestAMisspeltSettingStopsAPlannedPromotionUnlessItIsDecided(t *testing.T) {
+	site, copied := startSiteWithARecord(t), "file://"+t.TempDir()
+	defer site.stop(t)
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+
+	file := filepath.Join(t.TempDir(), "broker.yaml")
+	if err := os.WriteFile(file, []byte("log.retention.huors: 1\nstore.url: "+copied), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	promote := []string{"promote", "--planned", "--old-store", site.bucket}
 
-	if err := p.runPlanned(nil, nil); err == nil || !strings.Contains(err.Error(), "log.retention.huors") {
-		t.Errorf("expected a refusal that names the setting, found %v", err)
+	for _, test := range []struct {
+		killedAt, says string
+		passes         bool
+	}{
+		{"trying the copy's store", "Nothing was changed", false},
+		{"asked to refuse writes", "promote --cancel", false},
+		{"the new snapshots are in the bucket", "The copy is promoted", true},
+	} {
+		var killed sync.WaitGroup
+		killed.Go(func() {
+			err := executeSaying(t.Context(), interruptAt{test.killedAt, runtime.Goexit}, append(promote, "--store", copied)...)
+			t.Errorf("expected a run that gets to %q, found its end with %v", test.killedAt, err)
+		})
+		killed.Wait()
+
+		var said strings.Builder
+		err := executeSaying(t.Context(), &said, append(promote, "--config", file)...)
+		found := fmt.Sprint(&said, err)
+		if (err == nil) != test.passes || !strings.Contains(found, "log.retention.huors") || !strings.Contains(found, test.says) {
+			t.Errorf("after a run that got to %q: expected the setting's name and %q, found %s", test.killedAt, test.says, found)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
@@ -9,10 +10,37 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/ingest/restore"
 )
 
 // memberAnswersWithin bounds the connection to one member of the second site's etcd.
 const memberAnswersWithin = 3 * time.Second
+
+// checkSiteCanStart keeps a planned promotion from closing the old site for one that cannot start.
+// If an earlier run has closed it for good, a refusal would only keep both sites closed.
+func (p *promoting) checkSiteCanStart(ctx context.Context, promotion *restore.Promotion) error {
+	var obstacle error
+	if err := config.CheckFile(p.file); err != nil {
+		obstacle = fmt.Errorf("no broker would start with that file: %w", err)
+	} else if err := checkStandbys(ctx, p.file); err != nil {
+		obstacle = fmt.Errorf("%w, or stop the others too", err)
+	}
+	if obstacle == nil {
+		return nil
+	}
+
+	closed, forGood, err := promotion.ClosedOld(ctx)
+	switch {
+	case err != nil:
+		return errors.Join(obstacle, err)
+	case forGood:
+		promotion.Say("WARNING: %v", obstacle)
+		return nil
+	case closed:
+		return fmt.Errorf("%w\nAn earlier run has closed the old site. Mend that and run this again, or open the site with `thermocline promote --cancel`", obstacle)
+	}
+	return fmt.Errorf("%w\nNothing was changed", obstacle)
+}
 
 // checkStandbys fails if some of the brokers that a file names for its embedded etcd run, and others do not.
 // A promoted cluster begins only with all its first brokers, and an idle machine can fail unnoticed.

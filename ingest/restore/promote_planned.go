@@ -114,6 +114,12 @@ func unlessDecided(ctx context.Context, h *storecopy.Handover, limit time.Durati
 	return context.WithTimeout(ctx, limit)
 }
 
+// ClosedOld tells whether an earlier run has closed the old site, and whether Cancel can no longer open it.
+func (p *Promotion) ClosedOld(ctx context.Context) (closed, forGood bool, err error) {
+	h, err := p.handover(ctx)
+	return h.Closes(), h.Final(), err
+}
+
 func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if err := p.checkOld(ctx); err != nil {
 		return err
