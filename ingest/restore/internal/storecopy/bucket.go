@@ -2,6 +2,7 @@ package storecopy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -40,7 +41,11 @@ func WarnOfBucket(ctx context.Context, store object.Store, say func(format strin
 	ctx, cancel := context.WithTimeout(ctx, maintainWithin)
 	defer cancel()
 
-	notices, _ := object.Inspect(ctx, store) // The requests that follow report a store that is away.
+	notices, err := object.Inspect(ctx, store)
+	if err != nil && !errors.Is(ctx.Err(), context.Canceled) {
+		say("WARNING: it is not known whether a rule deletes objects of the copy %s: %v", store, err)
+	}
+
 	for _, n := range notices {
 		if n.Severity != object.Note {
 			say("WARNING: the copy %s: %s. See \"What not to switch on\" in docs/bucket.md", store, n.Found)
