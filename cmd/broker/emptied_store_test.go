@@ -53,7 +53,7 @@ func startOnMountPoint(t *testing.T) (*firstSite, *mountPoint) {
 	store := &mountPoint{Store: disk}
 	store.disk.Store(disk)
 
-	s := &firstSite{t: t, meta: metadatamemory.New(), store: store, size: 1, settings: []string{"store.url", "file:///unused", "tiering.segment.ms", "100"}}
+	s := &firstSite{t: t, meta: metadatamemory.New(), store: store, size: 1, settings: []string{"store.url", "file:///unused", "tiering.segment.ms", "100", "restore.age.ms", "1000"}}
 	s.addBroker()
 	b := s.brokers[0]
 	until(t, b.Ready)
@@ -153,8 +153,19 @@ func TestAPromotedStoreTakesUploadsAfterTheLossOfItsSnapshots(t *testing.T) {
 	s, store := startOnMountPoint(t)
 	cluster := s.brokers[0].view.Cluster().Info.ID
 
+	s.produce()
+	s.awaitUploaded()
+	view := s.brokers[0].view
+	s.must(view.WaitFor(t.Context(), func() bool {
+		_, stored := view.SnapshotPointer(view.Cluster().Shards[0].ID)
+		return stored
+	}))
+
 	s.must(store.Put(t.Context(), format.FolderCopyState.In(cluster), strings.NewReader(""), object.PutOptions{}))
 	snapshots := slices.DeleteFunc(slices.Clone(store.disk.Load().Keys()), func(key string) bool { return format.LayoutOf(key).Folder != format.KindSnapshot.Folder() })
+	if len(snapshots) == 0 {
+		t.Fatal("expected a snapshot to lose, found none")
+	}
 	_, err := store.Delete(t.Context(), snapshots)
 	s.must(err)
 
