@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"thermocline/metadata"
@@ -87,6 +88,31 @@ func TestABrokerThatJoinsLaterBringsNoFormerDefaultBack(t *testing.T) {
 
 	if found := s.brokers[1].view.Config(metadata.BrokerConfig, "").Config; len(found) > 0 {
 		t.Errorf("expected no setting for all brokers, found %v", found)
+	}
+}
+
+func TestABrokerThatJoinsLaterIsWarnedOfAFileThatKeepsLess(t *testing.T) {
+	t.Parallel()
+	s := secondSite(t, func(*firstSite) {}, "log.retention.ms", "-1")
+
+	s.size, s.settings = 1, []string{"store.url", "file:///promoted", "log.retention.ms", "-1"}
+	s.addBroker()
+	until(t, s.brokers[0].Ready)
+
+	for i, retention := range []string{"-1", "60000"} {
+		var warned atomic.Bool
+		log := stopAt{"removes records that the former brokers kept", func() { warned.Store(true) }}
+
+		b, err := Start(t.Context(), Options{
+			Config:   brokerConfig(t, 2+i, 1, "store.url", "file:///promoted", "log.retention.ms", retention),
+			Metadata: s.meta, Uploads: s.store, Cold: s.store, Logger: slog.New(slog.NewTextHandler(log, nil)),
+		})
+		s.must(err)
+		s.must(b.Close())
+
+		if expected := retention != "-1"; warned.Load() != expected {
+			t.Errorf("log.retention.ms=%s: expected a warning to be %v", retention, expected)
+		}
 	}
 }
 

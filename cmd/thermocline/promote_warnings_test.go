@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"thermocline/cmd/cli"
+	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
 	"thermocline/localstack/s3/habits"
 	"thermocline/tiering/marker"
@@ -117,5 +118,43 @@ func TestAnInterruptedPlannedPromotionSaysWhichSiteTakesWrites(t *testing.T) {
 	err := executeSaying(ctx, interruptAt{"asked to refuse writes", interrupt}, "promote", "--store", copied, "--planned", "--old-store", site.bucket)
 	if !errors.As(err, new(cli.Interrupted)) || !strings.Contains(err.Error(), "the old site takes writes again") {
 		t.Errorf("expected an interruption that says who takes writes, found %T: %v", err, err)
+	}
+}
+
+func TestASuddenPromotionSaysWhatItsTableDoesNot(t *testing.T) {
+	var said strings.Builder
+	if err := executeSaying(t.Context(), &said, "promote", "--store", "file://"+copyOfACluster(t), "--force", "--max-age", "1h"); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, words := range []string{"--max-age counts only with --drill", "counts lost results as written"} {
+		if !strings.Contains(said.String(), words) {
+			t.Errorf("expected %q, found %s", words, &said)
+		}
+	}
+}
+
+func TestOffsetsAreCalledRecordsOnlyBeforeAnySkip(t *testing.T) {
+	copied := "file://" + copyOfACluster(t)
+	restoring := []string{"restore", "--store", copied, "--dry-run"}
+
+	if out := mustCLI(t, "", restoring...); !strings.Contains(out, "RECORDS") {
+		t.Errorf("before a promotion: expected the heading RECORDS, found %s", out)
+	}
+
+	mustCLI(t, "", "promote", "--store", copied, "--force")
+	if out := mustCLI(t, "", restoring...); !strings.Contains(out, "OFFSETS") || strings.Contains(out, "RECORDS") {
+		t.Errorf("after a promotion: expected the heading OFFSETS, found %s", out)
+	}
+}
+
+func TestAGroupsOffsetIsCalledLostOnlyAfterALoss(t *testing.T) {
+	for lossless, words := range map[bool]string{false: "which is lost", true: "which was beyond the end of the log"} {
+		report := returning{Lossless: lossless, Offsets: []group.CutOffset{{Group: "g", Topic: "t", From: 9, To: 5}}}
+
+		var out strings.Builder
+		if err := report.table(&out, true); err != nil || !strings.Contains(out.String(), words) {
+			t.Errorf("expected %q, found %v and %s", words, err, &out)
+		}
 	}
 }
