@@ -386,8 +386,8 @@ func (c *checker) stretch(ctx context.Context, p index.Partition, add func(from,
 		return failed == nil
 	})
 
-	if unreadable(err) {
-		reason = cmp.Or(reason, directoryLost)
+	if unreadable(err) { // The walk has ended here, so the gap may be shorter.
+		reason = cmp.Or(reason, directoryLost) + ". Its end is not known, so the later ones may be there"
 		err = nil
 	}
 	if reason != "" {

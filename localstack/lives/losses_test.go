@@ -3,6 +3,7 @@ package lives
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -86,6 +87,28 @@ func TestARecoverySkipsOffsets(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Records that were uploaded behind a lost index can be read, although the check cannot reach them.
+func TestAGapOfAnUnknownLengthSaysSo(t *testing.T) {
+	scripted(t, func(l *life) {
+		for range 20 {
+			l.writeEverywhere()
+			l.pass(3 * time.Minute)
+		}
+		l.stop()
+
+		for _, key := range slices.Clone(l.bucket.Keys()) {
+			if folder := format.LayoutOf(key).Folder; folder == format.KindRun.Folder() || folder == format.KindFence.Folder() {
+				l.bucket.take(key)
+			}
+		}
+
+		plan, err := restore.Look(l.ctx, restore.Options{Store: l.bucket})
+		if l.must(err); len(plan.Gaps) == 0 || !strings.Contains(plan.Gaps[0].Reason, "end is not known") {
+			l.failf("expected a gap whose end is not known, found %v", plan.Gaps)
+		}
+	})
 }
 
 // restoreSkipping is `restore --skip-offsets`, and the start of the brokers.
