@@ -80,6 +80,7 @@ func Command() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Quotas.demanded = cmd.Flags().Changed("quotas")
 			o.toFlags = targetFlags(cmd.PersistentFlags())
+			o.warnOfRepeats(cmd)
 
 			err := o.run(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
 			if err != nil && cmd.Context().Err() != nil {
@@ -96,11 +97,11 @@ func Command() *cobra.Command {
 	o.registryLogin.Security.AddFlags(f, "from-registry-")
 	o.registry.AddOwnFlag(f)
 	f.Var(&o.Topics, "topics", "topics whose whole name matches; internal ones never do")
-	f.Var(&o.Exclude, "exclude", "but not these topics")
+	f.Var(exclusion{&o.Exclude}, "exclude", "but not these topics; may be repeated")
 	f.Var(&o.subjects.only, "subjects", "with --from-registry: subjects whose whole name matches")
-	f.Var(&o.subjects.exclude, "exclude-subjects", "but not these subjects")
+	f.Var(exclusion{&o.subjects.exclude}, "exclude-subjects", "but not these subjects; may be repeated")
 	f.Var(&o.Groups, "groups", "groups whose offsets are copied")
-	f.Var(o.Groups.except, "exclude-groups", "but not these groups, such as those that have moved")
+	f.Var(exclusion{o.Groups.except}, "exclude-groups", "but not these groups, such as those that have moved; may be repeated")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
 	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; if this flag is given, missing rights are an error, and so is another value here for --verify")
 	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
@@ -207,6 +208,8 @@ type pattern struct {
 	whole *regexp.Regexp
 	// except, if set, takes names out again.
 	except *pattern
+	// times counts how often it was set.
+	times int
 }
 
 func (p *pattern) matches(name string) bool {
@@ -217,6 +220,7 @@ func (p *pattern) matches(name string) bool {
 func (p *pattern) Set(text string) (err error) {
 	if _, err = regexp.Compile(text); err == nil {
 		p.text = text
+		p.times++
 		p.whole, err = regexp.Compile("^(?:" + text + ")$")
 	}
 	return err
@@ -227,3 +231,27 @@ func (p *pattern) String() string { return p.text }
 
 // Type implements pflag.Value.
 func (p *pattern) Type() string { return "regex" }
+
+// exclusion is a flag whose values add up, since a cut-over of what was meant to be left out cannot be undone.
+type exclusion struct{ *pattern }
+
+// Set implements pflag.Value.
+func (e exclusion) Set(text string) error {
+	if _, err := regexp.Compile(text); err != nil {
+		return err
+	}
+
+	if e.text != "" {
+		text = "(?:" + e.text + ")|(?:" + text + ")"
+	}
+	return e.pattern.Set(text)
+}
+
+// warnOfRepeats is for the flags that choose. Scripts may rely on it that their last value counts.
+func (o *options) warnOfRepeats(cmd *cobra.Command) {
+	for name, p := range map[string]*pattern{"topics": &o.Topics, "groups": &o.Groups, "subjects": &o.subjects.only} {
+		if p.times > 1 {
+			cmd.PrintErrf("warning: only the last --%s counts, which is %q. To choose several, write 'a|b'\n", name, p.text)
+		}
+	}
+}

@@ -225,23 +225,37 @@ func (s *survey) checkStale(groups []group) {
 	}
 }
 
-// mayMiss tells whether a group may have been set back in the source after its offset was copied without a note.
+// mayMiss tells whether a group may have been set back in the source, and its offset in the target has not followed.
+// That happens if it was copied without a note, or if the group has gone back to the source after reading here.
 func (g *group) mayMiss(p *position) bool {
-	hasMoved := g.readHere[p.pair.to.topic] || g.hadOneTopic
+	topic := p.pair.to.topic
+
+	hasMoved := g.readHere[topic] || g.hadOneTopic
+	if p.belowNote {
+		hasMoved = slices.Contains(g.assigned, topic)
+	}
 	return !hasMoved && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
+}
+
+// whyInDoubt is for a position that mayMiss has found. where is a word for the target.
+func (p *position) whyInDoubt(where string) string {
+	if p.belowNote {
+		return "it was set back in the source since it was copied"
+	}
+	return "nothing shows that it has read " + where
 }
 
 // checkAhead notes those offsets. They are not set back unasked: a group that has moved would read records again.
 func (s *survey) checkAhead(groups []group) {
 	// The command names the partition: offsets in topics that have moved before are not copied again.
-	const text = "expected offset %d as in the source, found %d, and nothing shows that it has read here. If it was set back in the source, " +
+	const text = "expected offset %d as in the source, found %d, and %s. If the source's offset is to hold, " +
 		"delete this offset in the target (thermocline group %s), and it is copied again. If it has moved, leave it out (--exclude-groups) or add --accept-loss"
 
 	for _, g := range groups {
 		for _, p := range g.positions {
 			if g.mayMiss(&p) {
 				command := s.groupCommand(g.name, kadm.Offset{Topic: p.pair.to.topic, Partition: p.pair.to.partition, At: noOffset})
-				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, command)), "group %q in %v", g.name, p.pair)
+				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, p.whyInDoubt("here"), command)), "group %q in %v", g.name, p.pair)
 			}
 		}
 	}

@@ -25,6 +25,8 @@ type cuttingOver struct{ *mirror }
 // cutOver mirrors until nobody has used the topics in the source for the time given, and
 // opens them to producers. answers is nil unless a person is to say that the clients have stopped.
 func (m cuttingOver) cutOver(ctx context.Context, quiet time.Duration, answers io.Reader) error {
+	m.assigned = assignments{}
+
 	if err := m.checkFirst(ctx); err != nil {
 		return err
 	}
@@ -179,6 +181,7 @@ func (m *mirror) checkReaders(ctx context.Context, s *survey, groups []group) {
 	m.checkMoved(ctx, s)
 	m.checkMovedGroups(ctx, s)
 	m.nameLeftOutGroups(ctx, s)
+	m.checkCleaner(ctx, s)
 	s.checkAltered()
 	s.checkEpochs()
 	s.checkStale(groups)

@@ -32,7 +32,7 @@ type group struct {
 	readHere map[string]bool
 	// hadOneTopic tells of former members, and of offsets in only one topic. Without notes, that alone explains an offset that is ahead.
 	hadOneTopic bool
-	// assigned are the topics of its members in the target, or nil if none is known.
+	// assigned are the topics of its members in the target, also earlier in a cut-over, or nil if none is known.
 	assigned  []string
 	positions []position
 	// stale are the partitions in which the target has what may be a copy of an offset that the source has dropped since.
@@ -52,6 +52,8 @@ type position struct {
 	unchanged bool
 	// beyondNote tells that to has risen since a mirror has noted its copy.
 	beyondNote bool
+	// belowNote tells that from was set back since a mirror has noted its copy.
+	belowNote bool
 	// overruled tells that to was set back in the target, and that from has changed since it was noted.
 	overruled bool
 	// unfinished tells that to is the source's, and that its note is still an announcement, by which a second offset counts as a copy.
@@ -128,7 +130,7 @@ func (m *mirror) groups(ctx context.Context, s *survey) (list []group) {
 				continue
 			}
 
-			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name]), assigned: assigned[name]}
+			g := group{name: name, hidden: hidden, inSource: hasMembers(from[name]), inTarget: hasMembers(to[name]), assigned: m.assigned.add(name, assigned[name])}
 			g.positions = positions(pairs, theirs[name].Fetched, ours[name].Fetched, copies.Fetched)
 			g.noteMoved(hadMembers(to[name]), ours[name].Fetched)
 			g.onlyHere = positionsOnlyHere(pairs, theirs[name].Fetched, ours[name].Fetched)
@@ -251,6 +253,7 @@ func positions(pairs map[string][]*pair, from, to, copies kadm.OffsetResponses) 
 				pair: p, from: theirs.Offset, to: ours.Offset, copied: isCopy(ours.Offset, copies),
 				unchanged:  hasNote && noted.At == theirs.At,
 				beyondNote: hasNote && noted.At != noCopy && ours.At > noted.At && !isCopy(ours.Offset, copies),
+				belowNote:  hasNote && noted.At != noCopy && theirs.At < noted.At,
 				overruled:  hasNote && noted.At != theirs.At && ours.At < noted.At,
 				unfinished: ours.At == theirs.At && isAnnouncement(noted.Offset),
 			})
@@ -402,7 +405,7 @@ func (m *mirror) planCommits(g *group) (announced, due, copies kadm.Offsets) {
 			announced.Add(announce(want, p.to))
 			copies.Add(want)
 		case g.mayMiss(&p):
-			m.say.once("warning: group %q is further ahead in the target, and nothing shows that it has read there: the cut-over will refuse", g.name)
+			m.say.once("warning: group %q is further ahead in the target, and %s: the cut-over will refuse", g.name, p.whyInDoubt("there"))
 		case p.isSetBackHere():
 			m.say.once("group %q was set back in the target, and stays there", g.name)
 		case p.to.At > want.At:

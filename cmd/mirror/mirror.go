@@ -54,6 +54,8 @@ type mirror struct {
 	commitTime     time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
+	// assigned is nil except in a cut-over.
+	assigned assignments
 	// sawTopics tells that the source has shown any to this run.
 	sawTopics bool
 	// Of the round before: what copies ended with, how long the survey took, and the group that it came to last.

@@ -40,6 +40,24 @@ func (c *cluster) assignedTopics(ctx context.Context, groups []string) map[strin
 	return assigned
 }
 
+// assignments are the topics that each group's members have read in the target at any time of a cut-over.
+// Else a group would pass the first check, and be refused once its members have stopped as they were told to.
+type assignments map[string][]string
+
+// add returns all topics that are known of a group. Nil assignments keep none.
+func (a assignments) add(group string, topics []string) []string {
+	if a == nil {
+		return topics
+	}
+
+	for _, topic := range topics {
+		if !slices.Contains(a[group], topic) {
+			a[group] = append(a[group], topic)
+		}
+	}
+	return a[group]
+}
+
 // noteMoved finds out whether the group has read in the target, and which topics. here are its offsets there.
 func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
 	hadMembers = hadMembers || g.inTarget
@@ -71,6 +89,10 @@ func (g *group) ownTopics(pairs map[string][]*pair, from, to, copies kadm.Offset
 	inSource := slices.ContainsFunc(from.Sorted(), func(o kadm.OffsetResponse) bool { return o.At >= 0 })
 	own := maps.Clone(g.readHere)
 
+	// An offset without a note may be a copy. Former members tell otherwise only if they can have read nothing else.
+	readsOthers := slices.ContainsFunc(to.Sorted(), func(o kadm.OffsetResponse) bool { return o.At >= 0 && pairs[o.Topic] == nil })
+	onlyMirrors := g.assigned == nil && !readsOthers
+
 	for _, ours := range to.Sorted() {
 		if !g.moved || pairs[ours.Topic] == nil || ours.At < 0 || isCopy(ours.Offset, copies) {
 			continue
@@ -79,7 +101,7 @@ func (g *group) ownTopics(pairs map[string][]*pair, from, to, copies kadm.Offset
 		_, hasNote := copies.Lookup(ours.Topic, ours.Partition)
 		own[ours.Topic] = own[ours.Topic] || hasNote
 
-		if !inSource && (g.assigned == nil || own[ours.Topic]) {
+		if !inSource && (onlyMirrors || own[ours.Topic]) {
 			for topic := range to {
 				own[topic] = true
 			}

@@ -2,8 +2,11 @@ package mirror
 
 import (
 	"context"
+	"io"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -34,6 +37,7 @@ func TestAGroupCountsAsMovedOnlyInTheTopicsThatItReadsHere(t *testing.T) {
 		"it has read on in one":         {notes: committedAt(50, "a"), refused: []string{"b"}},
 		"a later commit in the source":  {hadMembers: true, notes: committedAt(40, "a", "b")},
 		"the same, and never a member":  {notes: committedAt(40, "a", "b"), refused: []string{"a", "b"}},
+		"set back in the source since":  {hadMembers: true, assigned: []string{"a"}, notes: committedAt(60, "a", "b"), refused: []string{"b"}},
 		"an offset of an unknown owner": {hadMembers: true, notes: committedAt(noCopy, "a", "b"), refused: []string{"a", "b"}},
 	} {
 		here := committedAt(200, "a", "b")
@@ -73,6 +77,41 @@ func TestAnOffsetThatTheSourceHasDroppedIsJudgedByItsOwnTopic(t *testing.T) {
 			t.Errorf("%s: expected %d partitions in doubt, found %d", name, c.stale, len(stale))
 		}
 	}
+}
+
+func TestFormerMembersOfATopicThatWasCutOverExcuseNoDroppedOffset(t *testing.T) {
+	here := committedAt(200, "b", "moved")
+
+	var g group
+	g.noteMoved(true, here)
+
+	if stale := g.staleCopies(twoTopics(), nil, here, nil); len(stale) != 1 {
+		t.Errorf("expected one partition in doubt, found %d", len(stale))
+	}
+}
+
+// stopping is the input of a person who stops the clients, and then presses Enter.
+type stopping func()
+
+func (stop stopping) Read(p []byte) (int, error) {
+	stop()
+	return copy(p, "\n"), nil
+}
+
+func TestAGroupThatPassesTheFirstCheckPassesOnceItsMembersHaveStopped(t *testing.T) {
+	t.Parallel()
+	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	must(t, s.commit(s.source, "shared", member{}, s.first, firstOffset))
+	s.once()
+
+	// The source has no offset of the topic that it reads here.
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(s.target.raw.OptValue(kgo.SeedBrokers).([]string)...), kgo.ConsumerGroup("shared"), kgo.ConsumeTopics(s.second))
+	must(t, err)
+	defer consumer.Close()
+	must(t, consumer.CommitRecords(s.ctx, consumer.PollRecords(s.ctx, 1).Records()...))
+
+	m := s.mirror(s.first + "|" + s.second)
+	must(t, cuttingOver{m}.cutOver(s.ctx, 0, stopping(sync.OnceFunc(consumer.Close))))
 }
 
 func TestReadingOneTopicDoesNotKeepAnotherFromBeingRenewed(t *testing.T) {
@@ -116,5 +155,25 @@ func TestAnExcludedGroupIsNotChosen(t *testing.T) {
 
 	if groups.matches("billing-eu") || !groups.matches("billing-us") {
 		t.Error("expected billing-us, and not billing-eu")
+	}
+}
+
+func TestExclusionsAddUpAndOtherRepeatsAreNamed(t *testing.T) {
+	var excluded pattern
+	must(t, exclusion{&excluded}.Set("(?i)a"))
+	must(t, exclusion{&excluded}.Set("b"))
+
+	if !excluded.matches("A") || !excluded.matches("b") || excluded.matches("B") {
+		t.Errorf("expected A and b, and not B, found %s", excluded.text)
+	}
+
+	var said strings.Builder
+	cmd := Command()
+	cmd.SetOut(io.Discard)
+	cmd.SetErr(&said)
+	cmd.SetArgs([]string{"--topics", "a", "--topics", "b", "--groups", "g"})
+
+	if err := cmd.ExecuteContext(t.Context()); err == nil || strings.Count(said.String(), "only the last") != 1 {
+		t.Errorf("expected one warning, and a refusal without --from, found %v and %q", err, &said)
 	}
 }
