@@ -206,15 +206,8 @@ func PutSnapshot(ctx context.Context, store object.Store, cluster string, f vfs.
 
 // openImage reads the image in a snapshot. Each piece is verified before it is returned.
 func openImage(ctx context.Context, store object.Store, cluster string, name format.Name) (io.Reader, error) {
-	key := format.ObjectKey(cluster, name.Key())
-	meta, r, err := OpenSnapshot(ctx, store, cluster, name.Key())
-	if err != nil {
-		return nil, err
-	}
-	if uint32(meta.Shard) != name.Shard || meta.Index != name.Number {
-		return nil, fmt.Errorf("%s: found a snapshot of shard %d at %d: %w", key, meta.Shard, meta.Index, format.ErrCorrupt)
-	}
-	return r, nil
+	_, r, err := OpenSnapshot(ctx, store, cluster, name.Key())
+	return r, err
 }
 
 // Load restores the state that a snapshot has; it is the caller's.
@@ -238,7 +231,21 @@ func Load(ctx context.Context, store object.Store, cluster string, name format.N
 // verified before it is handed out.
 func OpenSnapshot(ctx context.Context, store object.Store, cluster, name string) (shard.SnapshotMeta, io.Reader, error) {
 	key := format.ObjectKey(cluster, name)
-	return shard.ReadSnapshot(&objectFile{ctx: ctx, store: store, key: key}, key)
+	return ReadSnapshot(&objectFile{ctx: ctx, store: store, key: key}, cluster, name)
+}
+
+// ReadSnapshot is OpenSnapshot for an object that has been read. An intact snapshot under the name of another is format.ErrCorrupt.
+func ReadSnapshot(body io.ReaderAt, cluster, name string) (shard.SnapshotMeta, io.Reader, error) {
+	key := format.ObjectKey(cluster, name)
+	meta, r, err := shard.ReadSnapshot(body, key)
+	if err != nil {
+		return meta, nil, err
+	}
+
+	if named, err := format.ParseName(name); err == nil && (uint32(meta.Shard) != named.Shard || meta.Index != named.Number) {
+		return meta, nil, fmt.Errorf("%s: found a snapshot of shard %d at %d: %w", key, meta.Shard, meta.Index, format.ErrCorrupt)
+	}
+	return meta, r, nil
 }
 
 // objectFile reads an object front to back, with large requests whatever is asked for.

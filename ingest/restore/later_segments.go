@@ -283,7 +283,7 @@ func (s *segment) open(ctx context.Context, store object.Store) error {
 	} else if err != nil {
 		return err
 	}
-	info, data, err := format.SegmentEnd(last)
+	info, data, err := format.SegmentEndOf(s.full, last)
 	if errors.Is(err, format.ErrCorrupt) {
 		return nil
 	}

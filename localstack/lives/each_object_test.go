@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -49,6 +50,22 @@ var harms = map[string]harm{
 	"truncated": func(b *bucket, key string, _ []byte) bool {
 		body := b.read(key)
 		b.write(key, body[:len(body)/2])
+		return true
+	},
+	// Such an object is intact in itself. Only its name tells that it is the wrong one.
+	"exchanged for its neighbour": func(b *bucket, key string, _ []byte) bool {
+		keys := b.Keys()
+		at := slices.Index(keys, key)
+		if at == 0 || path.Dir(keys[at-1]) != path.Dir(key) || slices.Equal(b.read(keys[at-1]), b.read(key)) {
+			return false
+		}
+
+		// Each block of a fence object ends with its own CRC32C, so all such objects of one size have the same. Only a read tells them apart.
+		if format.LayoutOf(key).Folder == format.KindFence.Folder() && len(b.read(keys[at-1])) == len(b.read(key)) {
+			return false
+		}
+
+		b.write(key, b.read(keys[at-1]))
 		return true
 	},
 	"outdated": func(b *bucket, key string, earlier []byte) bool {
@@ -250,6 +267,12 @@ func (s scene) harmTheNewStore(earlier *bucket, blind blindness) error {
 	whole := s.restoreFrom(s.bucket)
 
 	return s.harmEach(s.bucket, earlier, blind, func(harmed *bucket, key string) error {
+		// This step reads no segment. The move's last step does, and fails for damage that leaves one its size.
+		isSegment := format.LayoutOf(key).Folder == format.KindSegment.Folder()
+		if isSegment && slices.Contains(harmed.Keys(), key) && len(harmed.read(key)) == len(s.bucket.read(key)) {
+			return nil
+		}
+
 		mended, err := restore.MendAfterMove(s.ctx, blind.view(s, harmed, s.bucket, key), s.bucket.Store, false)
 		if err != nil || len(mended.Damage) > 0 || len(mended.Plan.Gaps) > 0 {
 			return fmt.Errorf("expected the old store to mend it, found %+v, %v", mended, err)

@@ -2,6 +2,7 @@ package format
 
 import (
 	"sort"
+	"strings"
 )
 
 const (
@@ -151,6 +152,24 @@ func SegmentEnd(last []byte) (info SegmentInfo, dataLen int64, err error) {
 		return SegmentInfo{}, 0, err
 	}
 	return f.info, f.dataLen, nil
+}
+
+// SegmentEndOf is SegmentEnd for the object with a key. An intact segment under the key of another is ErrCorrupt.
+func SegmentEndOf(key string, last []byte) (info SegmentInfo, dataLen int64, err error) {
+	if info, dataLen, err = SegmentEnd(last); err != nil {
+		return SegmentInfo{}, 0, err
+	}
+
+	_, below, _ := strings.Cut(key, "/")
+	name, err := ParseName(below)
+	if err != nil {
+		return SegmentInfo{}, 0, err
+	}
+
+	if info.Shard != name.Shard || info.Term != name.Term || info.FirstIndex != name.Number {
+		return SegmentInfo{}, 0, corrupt("expected the segment that its key names, found one of shard %d and term %d that begins at Raft index %d", info.Shard, info.Term, info.FirstIndex)
+	}
+	return info, dataLen, nil
 }
 
 // ParseSegment parses a segment's last FooterLen bytes; size is the object's.

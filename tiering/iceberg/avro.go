@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 
 	"github.com/klauspost/compress/gzip"
@@ -83,6 +84,13 @@ func Decode[T File | Manifest](data []byte) (own []T, err error) {
 
 	err = json.Unmarshal(plain, &own)
 	return own, err
+}
+
+// SnapshotOf returns the id of the snapshot that a manifest list was written for, or 0 for any other file.
+func SnapshotOf(list []byte) int64 {
+	text, _ := headerValue(list, "snapshot-id")
+	id, _ := strconv.ParseInt(string(text), 10, 64)
+	return id
 }
 
 // CheckList fails unless a manifest list is whole. Decode reads only its header, and query engines read only the block

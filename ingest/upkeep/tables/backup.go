@@ -154,8 +154,10 @@ func (b *Backup) MetadataKey() string { return b.prefix + metadataName(b.v.Versi
 // ListKey is that of the snapshot's manifest list.
 func (b *Backup) ListKey() string { return b.prefix + b.v.Current().List() }
 
-// CheckList fails unless body is a whole manifest list.
-func (b *Backup) CheckList(body []byte) error { return iceberg.CheckList(body) }
+// CheckList fails unless body is the snapshot's whole manifest list.
+func (b *Backup) CheckList(body []byte) error {
+	return cmp.Or(iceberg.CheckList(body), checkListName(b.ListKey(), body))
+}
 
 // Each calls fn with the manifests, their files and the recent deletions, but for those that an earlier backup has. That may be nil.
 func (b *Backup) Each(ctx context.Context, earlier *Backup, fn func(iceberg.Object) error) error {

@@ -347,7 +347,7 @@ func (b Bucket) readList(ctx context.Context, key string) (_ []iceberg.Manifest,
 		return nil, nil, err
 	}
 	list, err := iceberg.Decode[iceberg.Manifest](data)
-	if err != nil {
+	if err = cmp.Or(err, checkListName(key, data)); err != nil {
 		return nil, nil, damaged(key, err)
 	}
 	return list, iceberg.Note(data), nil

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,8 +63,16 @@ func checkListSum(ctx context.Context, b Bucket, prefix string, s *iceberg.Snaps
 	}
 
 	// A list that was stored without its end has no checksum, or one that matches.
-	if err := iceberg.CheckList(list); err != nil {
+	if err := cmp.Or(iceberg.CheckList(list), checkListName(key, list)); err != nil {
 		return damaged(key, err)
+	}
+	return nil
+}
+
+// checkListName fails for a file that may be intact, but is not the manifest list that its key names.
+func checkListName(key string, list []byte) error {
+	if expected, found := writtenFor(key), iceberg.SnapshotOf(list); found != expected {
+		return fmt.Errorf("expected the manifest list of snapshot %d, found the snapshot id %d", expected, found)
 	}
 	return nil
 }

@@ -20,7 +20,6 @@ import (
 	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
-	"thermocline/wal/shard"
 )
 
 const (
@@ -337,7 +336,7 @@ func (r *round) copySnapshot(ctx context.Context, name format.Name) (*format.Man
 
 	var m *format.Manifest
 	check := func(body object.Body, _ uint32) (err error) {
-		m, err = checkSnapshot(body, name)
+		m, err = checkSnapshot(body, r.cluster, name)
 		return err
 	}
 	err := r.transfer.copy(ctx, item{key: r.key(name.Key()), size: unknownSize, check: check})
@@ -345,8 +344,8 @@ func (r *round) copySnapshot(ctx context.Context, name format.Name) (*format.Man
 }
 
 // checkSnapshot verifies all of a snapshot, and returns its manifest.
-func checkSnapshot(body io.ReaderAt, name format.Name) (*format.Manifest, error) {
-	_, image, err := shard.ReadSnapshot(body, name.Key())
+func checkSnapshot(body io.ReaderAt, cluster string, name format.Name) (*format.Manifest, error) {
+	_, image, err := archive.ReadSnapshot(body, cluster, name.Key())
 	if err != nil {
 		return nil, err
 	}

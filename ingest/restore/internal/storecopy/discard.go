@@ -110,7 +110,7 @@ func CopyObjects(ctx context.Context, from, to object.Store, keys []string) (cop
 		it := item{key: key, size: unknownSize}
 		if format.LayoutOf(key).Folder == format.KindSegment.Folder() {
 			it.check = func(body object.Body, crc uint32) error {
-				_, err := checkSegment(body, crc)
+				_, err := checkSegment(key, body, crc)
 				return err
 			}
 		}

@@ -191,7 +191,7 @@ func (v *inventory) checkpoint(ctx context.Context, number uint64, owner string)
 func (v *inventory) shard(ctx context.Context, snapshot format.Name, neededBy uint64) (tiered uint64, _ error) {
 	var m *format.Manifest
 	check := func(body object.Body, _ uint32) (err error) {
-		m, err = checkSnapshot(body, snapshot)
+		m, err = checkSnapshot(body, v.cluster, snapshot)
 		return err
 	}
 	it := item{key: format.ObjectKey(v.cluster, snapshot.Key()), size: unknownSize, check: check, neededBy: neededBy}
@@ -411,7 +411,10 @@ func (v *inventory) othersVersion(ctx context.Context, prefix string) error {
 	_, err = tables.BackupFrom(ctx, tables.Bucket{Store: v.store, Cluster: v.cluster}, prefix, last.Version(), nil)
 	if tables.Damaged(err) {
 		check := checkBytes(func(body []byte) error {
-			_, err := iceberg.ParseTable(body)
+			table, err := iceberg.ParseTable(body)
+			if err == nil && table.Version != last.Version() {
+				return fmt.Errorf("expected version %d, found %d", last.Version(), table.Version)
+			}
 			return err
 		})
 		_, err = v.check(ctx, item{key: last.MetadataKey(), size: unknownSize, check: check})

@@ -198,7 +198,7 @@ func (v *inventory) listLater(ctx context.Context, store object.Store, l *laterS
 func (v *inventory) laterSegment(ctx context.Context, l *laterSegments, key string) error {
 	var info format.SegmentInfo
 	check := func(body object.Body, crc uint32) (err error) {
-		info, err = checkSegment(body, crc)
+		info, err = checkSegment(key, body, crc)
 		return err
 	}
 

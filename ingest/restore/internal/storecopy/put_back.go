@@ -203,7 +203,7 @@ func readLastSegment(ctx context.Context, store object.Store, key string, size i
 	if err != nil {
 		return nil, err
 	}
-	info, dataBytes, err := format.SegmentEnd(footer)
+	info, dataBytes, err := format.SegmentEndOf(key, footer)
 	if err != nil {
 		return nil, err
 	}

@@ -264,7 +264,7 @@ func (r *round) copySegment(ctx context.Context, s *segment) error {
 
 	var info format.SegmentInfo
 	it.check = func(body object.Body, crc uint32) (err error) {
-		info, err = checkSegment(body, crc)
+		info, err = checkSegment(key, body, crc)
 		if err == nil && info.Merged {
 			return errUnwanted
 		}
@@ -310,18 +310,18 @@ func readFooter(ctx context.Context, store object.Store, key string, size int64)
 		return format.SegmentInfo{}, err
 	}
 
-	info, _, err := format.SegmentEnd(footer)
+	info, _, err := format.SegmentEndOf(key, footer)
 	return info, err
 }
 
-// checkSegment verifies a segment that no row names against the checksums in its footer. crc is that of the body.
-func checkSegment(body object.Body, crc uint32) (format.SegmentInfo, error) {
+// checkSegment verifies a segment that no row names against its key and the checksums in its footer. crc is that of the body.
+func checkSegment(key string, body object.Body, crc uint32) (format.SegmentInfo, error) {
 	size := body.Size()
 	footer := make([]byte, format.FooterFixedLen)
 	if _, err := body.ReadAt(footer, size-format.FooterFixedLen); err != nil {
 		return format.SegmentInfo{}, err
 	}
-	info, dataBytes, err := format.SegmentEnd(footer)
+	info, dataBytes, err := format.SegmentEndOf(key, footer)
 	if err != nil {
 		return info, err
 	}
