@@ -37,7 +37,7 @@ func (p *promoting) checkSiteCanStart(ctx context.Context, promotion *restore.Pr
 		promotion.Say("WARNING: %v", obstacle)
 		return nil
 	case closed:
-		return fmt.Errorf("%w\nAn earlier run has closed the old site. Mend that and run this again, or open the site with `thermocline promote --cancel`", obstacle)
+		return fmt.Errorf("%w\nAn earlier run has closed the old site. Mend that and run this again, or open the site with `thermocline promote --cancel` and the same --old-store", obstacle)
 	}
 	return fmt.Errorf("%w\nNothing was changed", obstacle)
 }

@@ -402,7 +402,7 @@ var (
 	errCancelled   = errors.New("the promotion was cancelled meanwhile, and the old site takes writes")
 	errStaysClosed = errors.New("the promotion is cancelled, but the old site refuses writes until its own store says so. " +
 		"Brokers with store.copy.url write that there once it responds. Else run `thermocline promote --cancel` with an --old-store that responds, and keys that may write")
-	errDecided = errors.New("the old site has been replaced for good: `thermocline promote` ends the promotion, if no other command has")
+	errDecided = errors.New("the old site has been replaced for good: to end the promotion, run the command that began it again, with --planned if it had that")
 )
 
 // tell writes a handover. The old store may be gone or read-only, which is no failure.

@@ -117,7 +117,16 @@ func unlessDecided(ctx context.Context, h *storecopy.Handover, limit time.Durati
 // ClosedOld tells whether an earlier run has closed the old site, and whether Cancel can no longer open it.
 func (p *Promotion) ClosedOld(ctx context.Context) (closed, forGood bool, err error) {
 	h, err := p.handover(ctx)
-	return h.Closes(), h.Final(), err
+	if !h.Closes() || h.Final() {
+		return h.Closes(), h.Final(), err
+	}
+
+	// That run may have been killed between its decision and the handover that tells of it.
+	decision, err := h.Decision(ctx, p.Copy, p.cluster, p.owner)
+	if errors.Is(err, object.ErrNotFound) {
+		return true, false, nil
+	}
+	return true, decision == storecopy.Replaced, err
 }
 
 func (p *Promotion) checkPlanned(ctx context.Context) error {
@@ -138,7 +147,15 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 		return err
 	}
 	if h.Closes() {
-		return checkStayedClosed(ctx, p, h)
+		if err := checkStayedClosed(ctx, p, h); err != nil {
+			return err
+		}
+
+		// What the earlier run has found is not recorded, and the copy may have lost objects since.
+		if err := repairCopy(ctx, p, "stays closed"); err != nil {
+			return fmt.Errorf("%w. The old site takes no writes: run this again", err)
+		}
+		return nil
 	}
 	if p.Age() > staleCopy {
 		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", p.Age().Round(time.Minute))
@@ -149,7 +166,7 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if err := checkOthers(); err != nil {
 		return err
 	}
-	if err := repairCopy(ctx, p); err != nil {
+	if err := repairCopy(ctx, p, "still takes writes"); err != nil {
 		return err
 	}
 	return checkOthers()
@@ -232,8 +249,9 @@ func checkNoOtherPromotion(ctx context.Context, p *Promotion, newest *format.Cut
 }
 
 // repairCopy brings back what the copy has lost, since the last rounds trust what earlier ones have copied.
-func repairCopy(ctx context.Context, p *Promotion) error {
-	p.Say("checking the copy's recent checkpoints, while the old site still takes writes")
+// meanwhile says what the old site does.
+func repairCopy(ctx context.Context, p *Promotion, meanwhile string) error {
+	p.Say("checking the copy's recent checkpoints, while the old site %s", meanwhile)
 	plan, err := Look(ctx, Options{Store: p.Copy})
 	switch {
 	case err == nil:
@@ -245,7 +263,7 @@ func repairCopy(ctx context.Context, p *Promotion) error {
 		return fmt.Errorf("the copy %s: %w", p.Copy, err)
 	}
 
-	p.Say("the copy is not whole: reading it back and repairing it, while the old site still takes writes")
+	p.Say("the copy is not whole: reading it back and repairing it, while the old site %s", meanwhile)
 	verified, err := storecopy.New(storecopy.Options{From: p.Old, To: p.Copy, Promoting: true, Say: p.Say}).Verify(ctx)
 	p.unrepaired = verified.Lost > 0
 	return err

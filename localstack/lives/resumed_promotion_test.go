@@ -192,3 +192,37 @@ func TestAPlannedPromotionDoesNotTakeTheSnapshotsOfAnEarlierClosing(t *testing.T
 		s.expect(err, object.ErrFull, "the copy lacks the old site's last state")
 	})
 }
+
+func TestASecondRunRepairsWhatTheCopyHasLostSinceTheFirst(t *testing.T) {
+	for name, c := range map[string]struct {
+		decided bool
+		lost    string
+	}{
+		"segments":                  {false, "segments/"},
+		"snapshots":                 {false, "snapshots/"},
+		"segments, after deciding":  {true, "segments/"},
+		"snapshots, after deciding": {true, "snapshots/"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.failAtTheDecision(c.decided)
+
+				_, forGood, err := s.open(s.to.Store, s.bucket.Store).ClosedOld(s.ctx)
+				if s.must(err); forGood != c.decided {
+					s.failf("expected that the site is closed for good: %v", c.decided)
+				}
+
+				for _, key := range keysIn(s.to, c.lost) {
+					s.to.take(key)
+				}
+
+				s.sleep(time.Minute)
+				plan, _, err := s.open(s.to.Store, s.bucket.Store).Planned(s.ctx, time.Minute)
+				if s.must(err); len(plan.Gaps) > 0 {
+					s.failf("expected no gap, found %v", plan.Gaps)
+				}
+				s.expectAllOfTheFirstPartition(plan)
+			})
+		})
+	}
+}

@@ -144,8 +144,14 @@ func (h *Handover) Decide(ctx context.Context, store object.Store, cluster, owne
 	if !errors.Is(err, object.ErrExists) {
 		return h.Stage, err
 	}
+	return h.Decision(ctx, store, cluster, owner)
+}
 
-	body, err = readSmall(ctx, store, key)
+// Decision returns the stage that Decide has settled on, or object.ErrNotFound.
+func (h *Handover) Decision(ctx context.Context, store object.Store, cluster, owner string) (Stage, error) {
+	key := h.decisionKey(cluster, owner)
+
+	body, err := readSmall(ctx, store, key)
 	if err != nil && !errors.Is(err, object.ErrRange) {
 		return "", err
 	}
