@@ -13,12 +13,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"thermocline/ingest/partition"
 	"thermocline/ingest/replay"
 	metadatamemory "thermocline/metadata/memory"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
+	"thermocline/wal/shard"
 )
 
 // mountPoint is a store whose disk can be exchanged.
@@ -196,4 +198,23 @@ func TestAPromotedSiteReadsTablesThroughItsColdStore(t *testing.T) {
 
 	_, err := b.cold.GetRange(t.Context(), key, 0, make([]byte, 2))
 	s.must(err)
+}
+
+// Its replicas are all that tells such a broker of the promotion.
+func TestAClosedReplicaKeepsItsBrokerClosedInAMarkedStore(t *testing.T) {
+	t.Parallel()
+	s, store := startOnMountPoint(t)
+	b := s.brokers[0]
+
+	mark, err := marker.Read(t.Context(), store)
+	s.must(err)
+	mark.Remade = true
+	s.must(marker.Write(t.Context(), store, mark))
+
+	_, err = b.replicas.All()[0].Do(t.Context(), shard.ClassSystem, &partition.Close{Token: 7})
+	s.must(err)
+
+	if why := b.fence().RefusalNow(t.Context()); why == nil || !strings.Contains(why.Error(), "has lost the handover") {
+		t.Errorf("expected a refusal for a lost handover, found %v", why)
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -126,8 +125,15 @@ func (s forClients) knowsClosedShard() bool {
 		}
 	}
 
-	isClosed := func(r *replica.Replica) bool { return partition.ClosedFor(r.State()) != 0 }
-	return s.b.replicas != nil && slices.ContainsFunc(s.b.replicas.All(), isClosed)
+	return s.b.replicas != nil && replicasClosedFor(s.b) != 0
+}
+
+// replicasClosedFor returns the highest token for which a replica of this broker has closed, or 0.
+func replicasClosedFor(b *Broker) (token uint64) {
+	for _, r := range b.replicas.All() {
+		token = max(token, partition.ClosedFor(r.State()))
+	}
+	return token
 }
 
 // closedError has an error code on which administrators' tools show its text at once.
@@ -137,8 +143,8 @@ func (closedError) Unwrap() error { return kerr.PolicyViolation }
 
 // handOver closes a shard while a second site takes the cluster's place, and brings all of it into the store.
 // If the promotion is cancelled, it opens the shard again.
-func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64) {
-	fence := s.fence()
+func handOver(ctx context.Context, b *Broker, r *replica.Replica, term uint64) {
+	fence := b.fence()
 	var uploaded uint64 // the token for which this term has done all
 
 	for pause := time.Duration(0); sleep.For(ctx, pause); {
@@ -149,9 +155,9 @@ func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64)
 		var err error
 		switch {
 		case closedFor != wanted:
-			err = s.closeShard(ctx, r)
+			err = closeShard(ctx, b, r)
 		case closedFor != 0 && closedFor != uploaded:
-			if err = s.uploadWhileClosed(ctx, r, term, closedFor); err == nil {
+			if err = b.uploadWhileClosed(ctx, r, term, closedFor); err == nil {
 				uploaded = closedFor
 			}
 		}
@@ -164,24 +170,24 @@ func (s *storage) handOver(ctx context.Context, r *replica.Replica, term uint64)
 }
 
 // closeShard closes or opens a shard, as the store says now. What this broker knows may be older than what the last leader knew.
-func (s *storage) closeShard(ctx context.Context, r *replica.Replica) error {
-	fence := s.fence()
+func closeShard(ctx context.Context, b *Broker, r *replica.Replica) error {
+	fence := b.fence()
 	h, err := fence.Read(ctx)
 	if err != nil || h.ClosesFor() == partition.ClosedFor(r.State()) {
 		return err
-	}
-
-	// This process may never have seen the handover for which the shard has closed.
-	if h == nil {
-		if err := fence.CheckDeleted(ctx, partition.ClosedFor(r.State())); err != nil {
-			return err
-		}
 	}
 
 	// By then no broker begins the end of a transaction any more, and those that were begun are over.
 	if h.Closes() {
 		if !sleep.For(ctx, fence.Every()+transactionsEnd) || fence.Stored().ClosesFor() != h.ClosesFor() {
 			return ctx.Err()
+		}
+
+		// The promotion copies the registry's entries once the shards have closed.
+		for b.station.Schemas().Writing() {
+			if !sleep.For(ctx, handOverEvery) {
+				return ctx.Err()
+			}
 		}
 	}
 

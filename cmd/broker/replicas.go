@@ -37,7 +37,7 @@ func (b *Broker) duties(drill bool) []replica.Duty {
 	}
 	duties := []replica.Duty{
 		b.reconcile,
-		b.handOver,
+		func(ctx context.Context, r *replica.Replica, term uint64) { handOver(ctx, b, r, term) },
 		replica.Hint(b.view, b.store, b.id),
 		replica.TellLoad(b.view, b.store),
 		b.moves,
@@ -112,6 +112,7 @@ func (b *Broker) makeReplicas(clusterID string, drill bool) error {
 		Buffers: b.buffers, Stats: b.shardStats, CacheBytes: int(b.cfg.TailCacheBytes), NoFastPath: !b.settings.Values().Bool("raft.fast.path.enable"),
 		Work: []replica.Work{b.coordinators.serve, b.sealing.NoteRolls}, Duties: append(b.duties(drill), keepRecords), Logger: b.log,
 	})
+	b.fence().WatchShards(func() uint64 { return replicasClosedFor(b) })
 	b.replacer = replacement.New(replacement.Options{
 		Replicas: b.replicas, View: b.view, Store: b.store, Replaced: func() { b.shardStats.Replacements.Add(1) },
 		UploadTail: b.sealing.UploadTail, Logger: b.log,

@@ -283,7 +283,7 @@ func (m *Marker) lacks(known string) error {
 		"If this is a new cluster that shares its etcd with another, give it an etcd.prefix of its own instead. "+
 		"If the store has come back empty, see that its disk is mounted. "+
 		"If the objects were moved here, %s belongs to them: it is one line, %s, which %s writes: %w",
-		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known}.Encode()), m.markCommand(known), ErrOtherStore)
+		m.store, format.MarkerKey, format.MarkerKey, bytes.TrimSpace(format.Marker{Cluster: m.cluster, ID: known, Remade: true}.Encode()), m.markCommand(known), ErrOtherStore)
 }
 
 // Emptied says what to do about a store that was the cluster's, and shows none of its objects now.

@@ -43,6 +43,7 @@ type Options struct {
 	// ReadOnly refuses changes.
 	ReadOnly bool
 	// Fence, if set, says why the cluster takes no changes for now.
+	// If it also has the method RefusalNow(context.Context) error, that is asked after each write.
 	Fence interface{ Refusal() error }
 	// Losses, if set, gets the key of each entry that is missing or damaged, in place of the advice to a broker's operator.
 	Losses interface{ EntryLost(key string) }
@@ -68,6 +69,8 @@ type Log struct {
 	slow atomic.Bool
 	// failure is that of the last attempt to read.
 	failure atomic.Pointer[error]
+	// writing counts the changes that have passed the fence, or are about to, and have no result yet.
+	writing atomic.Int32
 	// follower belongs to Run.
 	follower *follower
 }
@@ -275,13 +278,7 @@ func (l *Log) Change(ctx context.Context, decide func(*schema.State) (*schema.Pr
 			return schema.Change{}, schema.Errorf(schema.NotPermitted, "this broker is a reader, and changes nothing: send the request to another")
 		}
 
-		if l.o.Fence != nil {
-			if why := l.o.Fence.Refusal(); why != nil {
-				return schema.Change{}, schema.Errorf(schema.StoreFailed, "%v", why)
-			}
-		}
-
-		switch err := l.submit(ctx, r, changeWithin); {
+		switch err := l.store(ctx, r); {
 		case err == nil:
 			return r.stored, nil
 		case schema.CodeOf(err) != 0:
@@ -291,3 +288,29 @@ func (l *Log) Change(ctx context.Context, decide func(*schema.State) (*schema.Pr
 		}
 	}
 }
+
+// store writes a proposal, unless the site has closed for a promotion.
+func (l *Log) store(ctx context.Context, r *request) error {
+	l.writing.Add(1)
+	defer l.writing.Add(-1)
+
+	if l.o.Fence != nil {
+		if why := l.o.Fence.Refusal(); why != nil {
+			return schema.Errorf(schema.StoreFailed, "%v", why)
+		}
+	}
+	if err := l.submit(ctx, r, changeWithin); err != nil {
+		return err
+	}
+
+	// If the site has closed during a slow PUT, the promoted one may lack the entry.
+	if fence, ok := l.o.Fence.(interface{ RefusalNow(context.Context) error }); ok {
+		if why := fence.RefusalNow(ctx); why != nil {
+			return schema.Errorf(schema.StoreFailed, "%v", why)
+		}
+	}
+	return nil
+}
+
+// Writing tells whether a change is on its way into the store.
+func (l *Log) Writing() bool { return l.writing.Load() > 0 }

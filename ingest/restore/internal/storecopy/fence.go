@@ -51,8 +51,10 @@ type Fence struct {
 	o FenceOptions
 	// stored is what the cluster's store has, and copied what the copy has.
 	stored, copied finding
-	// lost is the token of a handover that has vanished with all of the cluster's store, or 0.
-	lost atomic.Uint64
+	// lost tells that a handover has vanished with all of the cluster's store.
+	lost atomic.Bool
+	// shardsClosedFor is the function of WatchShards, or nil.
+	shardsClosedFor atomic.Pointer[func() uint64]
 	// storeRead tells that a look into the cluster's store has succeeded.
 	storeRead atomic.Bool
 	// copyAsked tells that the first look into the copy has ended, whatever came of it.
@@ -226,11 +228,8 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 	if h == nil && err == nil && proof && !f.o.InProcess {
 		err = checkRemoved(ctx, f.o.Store)
 	}
-	if token := cmp.Or(f.Stored().ClosesFor(), f.lost.Load()); h == nil && err == nil && token != 0 {
-		err = f.CheckDeleted(ctx, token)
-	}
-	if h != nil {
-		f.lost.Store(0)
+	if err == nil {
+		err = f.checkNotLost(ctx, h)
 	}
 	if err := f.stored.note(ctx, f.o.Store, "the cluster's store", h, err); err != nil {
 		return nil, err
@@ -270,7 +269,7 @@ func (f *Fence) Unreadable() *UnreadableError {
 	if f == nil {
 		return nil
 	}
-	if f.lost.Load() != 0 {
+	if f.lost.Load() {
 		return errHandoverLost
 	}
 	return cmp.Or(f.stored.unreadable.Load(), f.copied.unreadable.Load())
@@ -298,6 +297,12 @@ func (f *Fence) Refusal() error {
 		return fmt.Errorf("this site takes no writes: the copy %s was promoted at %s, and is the cluster now", h.Store, at)
 	}
 	return fmt.Errorf("this site takes no writes: a planned promotion of the copy %s began at %s", h.Store, at)
+}
+
+// RefusalNow is Refusal after a look into the cluster's store. It fails if that look does.
+func (f *Fence) RefusalNow(ctx context.Context) error {
+	_, err := f.read(ctx, false)
+	return cmp.Or(f.Refusal(), err)
 }
 
 // report logs a change, whichever look has found it.

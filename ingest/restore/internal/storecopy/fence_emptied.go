@@ -10,8 +10,8 @@ import (
 	"thermocline/tiering/object"
 )
 
-// An operator undoes a promotion by deleting its handover. A store that was emptied has none either, and
-// may get a marker again: from `store mark`, or from a copier that backs the promoted site up. That undoes nothing.
+// An operator undoes a promotion by deleting its handover. A store that was emptied has none either, and may get
+// a marker again: from `store mark`, or from a copier that backs the promoted site up. That undoes nothing.
 
 var errHandoverLost = &UnreadableError{
 	What: "it has closed for a promotion, and its store has lost the handover with all other objects since",
@@ -20,43 +20,61 @@ var errHandoverLost = &UnreadableError{
 	kind: object.ErrUnavailable,
 }
 
-// CheckDeleted is for a site that has closed for a token, when its store has no handover.
-// It fails unless somebody has deleted that. If it is lost instead, the Fence closes.
-func (f *Fence) CheckDeleted(ctx context.Context, token uint64) error {
-	if f.o.InProcess {
+// WatchShards gives the Fence a function that returns the highest token for which a replica of this broker has closed.
+// After a restart, only they remember a handover that the store has lost.
+func (f *Fence) WatchShards(closedFor func() uint64) { f.shardsClosedFor.Store(&closedFor) }
+
+// closedFor returns the token for which this site has closed, as far as this broker knows, or 0.
+func (f *Fence) closedFor() uint64 {
+	token := f.Stored().ClosesFor()
+	if ofShards := f.shardsClosedFor.Load(); ofShards != nil {
+		token = max(token, (*ofShards)())
+	}
+	return token
+}
+
+// checkNotLost fails if the site has closed, and the store has lost the reason. The Fence then stays closed.
+// h is what the store has now. The cancellation of an earlier promotion, which a copy may still have, says nothing of this one.
+func (f *Fence) checkNotLost(ctx context.Context, h *Handover) error {
+	token := f.closedFor()
+	if token == 0 || f.o.InProcess || h != nil && (h.Closes() || h.Token >= token) {
+		f.lost.Store(false)
 		return nil
 	}
 
-	emptied, err := wasEmptiedSince(ctx, f.o.Store, f.o.Cluster, token)
+	emptied, err := f.wasEmptiedSince(ctx, token)
 	if err != nil {
 		return fmt.Errorf("the store has no handover, and is not known to be the cluster's: %s: %w", err.Error(), object.ErrUnavailable)
 	}
+
+	f.lost.Store(emptied)
 	if emptied {
-		f.lost.Store(token)
 		return errHandoverLost
 	}
-
-	f.lost.Store(0)
 	return nil
 }
 
-// wasEmptiedSince tells whether `store mark` or a copier has written a store's marker after a token's time.
-// The time alone does not tell: it is also new once the objects have been copied to another disk.
-func wasEmptiedSince(ctx context.Context, store object.Store, cluster string, token uint64) (bool, error) {
+// wasEmptiedSince tells whether the store has been filled anew after a token's time.
+// The marker's time alone does not tell: it is also new once the objects have been copied to another disk.
+func (f *Fence) wasEmptiedSince(ctx context.Context, token uint64) (bool, error) {
+	store, cluster := f.o.Store, f.o.Cluster
+
 	info, err := store.Head(ctx, format.MarkerKey)
 	if err != nil || info.ModifiedUnixMilli <= int64(token) {
 		return false, err
 	}
 
 	mark, err := marker.Read(ctx, store)
-	if errors.Is(err, format.ErrCorrupt) { // Neither of the two has written that.
-		return false, nil
-	}
-	if err != nil || mark.Remade {
+	if err != nil && !errors.Is(err, format.ErrCorrupt) || mark.Remade {
 		return mark.Remade, err
 	}
 
-	// A store that was a copy once has its state for good, but then it was promoted too.
+	newest, err := newestReadable(ctx, store, cluster)
+	if err != nil || newest == nil || newest.Owner != f.o.Owner {
+		return true, err
+	}
+
+	// A backup of this site has its checkpoints too. A store that was a copy once has its state for good, but then it was promoted.
 	copied, err := exists(ctx, store, StateKey(cluster))
 	if !copied {
 		return false, err

@@ -4,24 +4,34 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object/memory"
 )
 
 func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
+	copied, promoted := []string{StateKey(cluster)}, []string{StateKey(cluster), PromotedKey(cluster)}
+
 	for name, c := range map[string]struct {
-		remade, closed bool
-		beside         []string
+		// owner is that of the store's checkpoint. Without one it has none.
+		owner                       string
+		beside                      []string
+		remade, cancelled, isClosed bool
 	}{
-		"by store mark":                   {remade: true, closed: true},
-		"by a copier":                     {beside: []string{StateKey(cluster)}, closed: true},
-		"on another disk":                 {},
-		"on another disk, after a return": {beside: []string{StateKey(cluster), PromotedKey(cluster)}},
+		"by store mark":                   {owner: "old", remade: true, isClosed: true},
+		"by hand":                         {isClosed: true},
+		"with an earlier cancellation":    {remade: true, cancelled: true, isClosed: true},
+		"by the copier of a backup":       {owner: "old", beside: copied, isClosed: true},
+		"by the promoted site's copier":   {owner: "new", beside: copied, isClosed: true},
+		"by going back":                   {owner: "newer", beside: promoted, isClosed: true},
+		"on another disk":                 {owner: "old"},
+		"on another disk, after a return": {owner: "old", beside: promoted},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, own := t.Context(), memory.New(memory.Options{})
-			h := (*Handover)(nil).Next(Replaced, "b")
+			earlier := (*Handover)(nil).Next(Cancelled, "c")
+			h := earlier.Next(Replaced, "b")
 			must(t, WriteHandover(ctx, own, cluster, "old", h))
 			running := runFence(t, own, nil)
 			twoLooks()
@@ -29,15 +39,20 @@ func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
 			for _, key := range c.beside {
 				must(t, WriteJSON(ctx, own, key, "an object"))
 			}
+			if c.owner != "" {
+				_, err := archive.WriteCut(ctx, own, &format.Cut{Cluster: cluster, Number: 1, Owner: c.owner})
+				must(t, err)
+			}
 			must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s", Remade: c.remade}))
 			must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+			if c.cancelled {
+				must(t, WriteHandover(ctx, own, cluster, "old", earlier))
+			}
 
 			restarted := runFence(t, own, nil)
-			if err := restarted.CheckDeleted(ctx, h.Token); (err != nil) != c.closed {
-				t.Errorf("%s: expected that its shards stay closed: %v, found %v", name, c.closed, err)
-			}
-			if twoLooks(); running.Closes() != c.closed || restarted.Closes() != c.closed {
-				t.Errorf("%s: expected refusals: %v, found %v and %v", name, c.closed, running.Refusal(), restarted.Refusal())
+			restarted.WatchShards(func() uint64 { return h.Token })
+			if twoLooks(); running.Closes() != c.isClosed || restarted.Closes() != c.isClosed {
+				t.Errorf("%s: expected refusals: %v, found %v and %v", name, c.isClosed, running.Refusal(), restarted.Refusal())
 			}
 
 			must(t, WriteHandover(ctx, own, cluster, "old", h.Next(Cancelled, "b")))

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -128,6 +129,8 @@ func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 			t.Errorf("after a restart: expected an outage, found %v", err)
 		}
 
+		_, err := archive.WriteCut(ctx, own, &format.Cut{Cluster: cluster, Number: 1, Owner: "old"})
+		must(t, err)
 		must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
 		if twoLooks(); f.Refusal() != nil {
 			t.Errorf("the operator has deleted the handover: expected no refusal, found %v", f.Refusal())
