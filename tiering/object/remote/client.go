@@ -100,6 +100,8 @@ type Connections struct {
 	date, heard time.Time
 	// tagged tells that the store has answered an upload with an ETag.
 	tagged atomic.Bool
+	// identified tells that the store has sent one of storeHeaders with an object.
+	identified atomic.Bool
 	// minIO tells that it has named itself so.
 	minIO atomic.Bool
 	// sawVersion tells that it has named an object's version. Some stores do that without versioning,

@@ -5,6 +5,7 @@ import (
 	"encoding/xml"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 )
 
@@ -17,6 +18,10 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 	case status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusMovedPermanently && resp.Header.Get("Location") != "":
 		// Following it would turn a PUT into a GET. S3's own 301, for another region, has no Location.
 		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
+	case leadsToAnotherPath(r, resp):
+		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
+	case c.isStaticFile(r, resp):
+		found = fmt.Sprintf("a web server's file of the type %q", resp.Header.Get("Content-Type"))
 	case status == http.StatusNotFound && c.foreignNotFound(r, resp):
 		found = "HTTP 404 without an error code of S3, as a proxy gives it whose store is down"
 	case status/100 != 2:
@@ -38,6 +43,41 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		return nil
 	}
 	return fmt.Errorf("expected a response of the object store, found %s: check that store.url names the S3 API, and that no proxy or login page answers in its place", found)
+}
+
+// leadsToAnotherPath tells a 307 or 308 of a proxy. One that only changes the scheme or the host may lead to the store.
+func leadsToAnotherPath(r *http.Request, resp *http.Response) bool {
+	if resp.StatusCode != http.StatusTemporaryRedirect && resp.StatusCode != http.StatusPermanentRedirect || hasAnyHeader(resp, storeHeaders...) {
+		return false
+	}
+
+	target, err := r.URL.Parse(resp.Header.Get("Location"))
+	return err != nil || target.Path != r.URL.Path
+}
+
+// fileETag is the form that nginx and Apache make of a file's time and size. S3's begin with 32 digits.
+var fileETag = regexp.MustCompile(`"[0-9a-f]{1,16}-[0-9a-f]{1,16}"`)
+
+// isStaticFile tells a maintenance notice that a proxy serves for every path. It would pass for a damaged object.
+func (c *Connections) isStaticFile(r *http.Request, resp *http.Response) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	if !reads || r.URL.RawQuery != "" && r.URL.Query().Get("x-id") != "GetObject" {
+		return false
+	}
+
+	// A store may send its headers only with errors, listings and a bucket's HEAD, so those prove nothing of its objects.
+	if hasAnyHeader(resp, storeHeaders...) {
+		c.identified.CompareAndSwap(false, r.Method == http.MethodGet && resp.StatusCode/100 == 2)
+		return false
+	}
+
+	kind := resp.Header.Get("Content-Type")
+	if resp.StatusCode == http.StatusRequestedRangeNotSatisfiable { // The notice is shorter than the object.
+		return strings.HasPrefix(kind, "text/html")
+	}
+
+	isText := strings.HasPrefix(kind, "text/") || strings.HasPrefix(kind, "application/json")
+	return resp.StatusCode/100 == 2 && isText && (c.identified.Load() || fileETag.MatchString(resp.Header.Get("ETag")))
 }
 
 // isUpload tells the PUT of an object or a part from that of a bucket.

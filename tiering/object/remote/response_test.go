@@ -38,6 +38,53 @@ func TestStoresThatLabelResponsesAsWebPages(t *testing.T) {
 	}
 }
 
+func TestAProxysFileOrRedirectIsNoObject(t *testing.T) {
+	const ofNginx, ofS3 = `"659f0a1b-19"`, `"9e107d9d372bb6826bd81d3542a419d6-2"`
+
+	for name, c := range map[string]struct {
+		status   int
+		headers  []string
+		accepted bool
+	}{
+		"a notice in JSON":              {200, []string{"Content-Type", "application/json", "ETag", ofNginx}, false},
+		"a part of a notice":            {206, []string{"Content-Type", "text/plain", "ETag", ofNginx}, false},
+		"a range beyond a notice":       {416, []string{"Content-Type", "text/html"}, false},
+		"a range beyond an object":      {416, []string{"Content-Type", "application/xml"}, true},
+		"an object with a guessed type": {200, []string{"Content-Type", "application/json", "ETag", ofS3}, true},
+		"an object with another ETag":   {200, []string{"Content-Type", "application/octet-stream", "ETag", ofNginx}, true},
+		"both, from a store":            {200, []string{"Content-Type", "text/plain", "ETag", ofNginx, "X-Amz-Request-Id", "1"}, true},
+		"a redirect to a notice":        {308, []string{"Location", "/down?from=key"}, false},
+		"a redirect to TLS":             {308, []string{"Location", "https://example.com/bucket/key"}, true},
+		"a redirect of S3":              {307, []string{"Location", "https://bucket.example.com/key", "X-Amz-Request-Id", "1"}, true},
+	} {
+		resp := &http.Response{StatusCode: c.status, ContentLength: -1, Header: http.Header{}, Body: http.NoBody}
+		for i := 0; i < len(c.headers); i += 2 {
+			resp.Header.Set(c.headers[i], c.headers[i+1])
+		}
+
+		err := Transport(object.Options{}).fromTheStore(httptest.NewRequest(http.MethodGet, "/bucket/key", nil), resp)
+		if (err == nil) != c.accepted {
+			t.Errorf("%s: expected accepted = %v, found %v", name, c.accepted, err)
+		}
+	}
+}
+
+func TestTextWithoutARequestIDIsNotFromAStoreThatSendsOne(t *testing.T) {
+	connections := Transport(object.Options{})
+
+	for i, step := range []struct {
+		id       string
+		accepted bool
+	}{{"", true}, {"1", true}, {"", false}} {
+		header := http.Header{"Content-Type": {"text/plain"}, "Etag": {`"s3k2lx1a"`}, "X-Amz-Request-Id": {step.id}}
+		resp := &http.Response{StatusCode: http.StatusOK, Header: header, Body: http.NoBody}
+
+		if err := connections.fromTheStore(httptest.NewRequest(http.MethodGet, "/bucket/key", nil), resp); (err == nil) != step.accepted {
+			t.Errorf("response %d: expected accepted = %v, found %v", i, step.accepted, err)
+		}
+	}
+}
+
 func TestOnlyAListingPassesForOne(t *testing.T) {
 	for body, accepted := range map[string]bool{
 		`<?xml version="1.0" encoding="UTF-8"?>` + "\n" + `<ListBucketResult xmlns="x"></ListBucketResult>`: true,
