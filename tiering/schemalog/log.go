@@ -43,7 +43,7 @@ type Options struct {
 	// ReadOnly refuses changes.
 	ReadOnly bool
 	// Fence, if set, says why the cluster takes no changes for now.
-	// If it also has the method RefusalNow(context.Context) error, that is asked after each write.
+	// If it also has the method RefusalNow(context.Context) error, that is asked after each entry.
 	Fence interface{ Refusal() error }
 	// Losses, if set, gets the key of each entry that is missing or damaged, in place of the advice to a broker's operator.
 	Losses interface{ EntryLost(key string) }
@@ -173,6 +173,9 @@ func (l *Log) write(ctx context.Context, writes []*request) {
 	if entry != nil {
 		err = l.follower.append(ctx, entry)
 	}
+	if entry != nil && err == nil {
+		err = l.checkStillOpen(ctx)
+	}
 	if errors.Is(err, object.ErrExists) {
 		err = schema.ErrStale
 	}
@@ -299,15 +302,18 @@ func (l *Log) store(ctx context.Context, r *request) error {
 			return schema.Errorf(schema.StoreFailed, "%v", why)
 		}
 	}
-	if err := l.submit(ctx, r, changeWithin); err != nil {
-		return err
+	return l.submit(ctx, r, changeWithin)
+}
+
+// checkStillOpen comes after a PUT. If the site has closed during a slow one, the promoted site may lack the entry.
+func (l *Log) checkStillOpen(ctx context.Context) error {
+	fence, ok := l.o.Fence.(interface{ RefusalNow(context.Context) error })
+	if !ok {
+		return nil
 	}
 
-	// If the site has closed during a slow PUT, the promoted one may lack the entry.
-	if fence, ok := l.o.Fence.(interface{ RefusalNow(context.Context) error }); ok {
-		if why := fence.RefusalNow(ctx); why != nil {
-			return schema.Errorf(schema.StoreFailed, "%v", why)
-		}
+	if why := fence.RefusalNow(ctx); why != nil {
+		return schema.Errorf(schema.StoreFailed, "the change may have been stored, try again: %v", why)
 	}
 	return nil
 }

@@ -301,6 +301,9 @@ func (f *Fence) Refusal() error {
 
 // RefusalNow is Refusal after a look into the cluster's store. It fails if that look does.
 func (f *Fence) RefusalNow(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, fenceWithin)
+	defer cancel()
+
 	_, err := f.read(ctx, false)
 	return cmp.Or(f.Refusal(), err)
 }
