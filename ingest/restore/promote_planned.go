@@ -133,6 +133,9 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if err := p.checkOld(ctx); err != nil {
 		return err
 	}
+	if err := checkIsSite(ctx, p.Old, p.cluster); err != nil {
+		return fmt.Errorf("--old-store: %w. Nothing was changed", err)
+	}
 
 	newest, err := newestHead(ctx, p.Old, p.cluster)
 	if err != nil {

@@ -56,3 +56,17 @@ func TestAPlannedPromotionYieldsToOneThatHasBegunDuringItsCheck(t *testing.T) {
 		s.expect(err, nil, "has begun")
 	})
 }
+
+// The request to close would reach no broker, and neither would its cancellation.
+func TestAPlannedPromotionRefusesACopyAsTheOldStore(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		_, _, err := s.open(s.to.Store, s.to.Store).Planned(s.ctx, time.Minute)
+		s.expect(err, nil, "is a copy")
+
+		if told := keysIn(s.to, string(format.FolderHandovers)); len(told) > 0 {
+			s.failf("expected no handover, found %v", told)
+		}
+	})
+}
