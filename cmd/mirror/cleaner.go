@@ -31,8 +31,10 @@ func (m *mirror) checkCleaner(ctx context.Context, s *survey) {
 		err = errors.Join(err, b.Err)
 	}
 
-	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		m.say.once("warning: without DescribeConfigs on the source's cluster it is not known whether its log cleaner runs. If not, compaction here removes records that it keeps")
+	// A hosted Kafka may refuse with any code.
+	if refusal, ok := errors.AsType[*kerr.Error](err); ok && !refusal.Retriable {
+		m.say.once("warning: the source does not show its brokers' settings (%s), which takes DescribeConfigs on the cluster. "+
+			"If its log cleaner is off, compaction here removes records that it keeps", refusal.Message)
 		return
 	}
 	s.add(err, "the settings of the source's brokers")

@@ -22,6 +22,7 @@ func TestASourceWhoseCleanerIsOffIsRefused(t *testing.T) {
 		{name: "log.cleaner.enable", value: "false", compacted: true, refuses: true},
 		{name: "log.cleaner.threads", value: "0", compacted: true, refuses: true},
 		{code: kerr.ClusterAuthorizationFailed.Code, compacted: true, warns: true},
+		{code: kerr.InvalidRequest.Code, compacted: true, warns: true},
 	} {
 		source := withDefaults(t, "source", func(broker int32) (r kmsg.DescribeConfigsResponseResource) {
 			if broker == 2 {

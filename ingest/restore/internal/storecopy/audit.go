@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"thermocline/tiering/format"
+	"thermocline/tiering/object"
 )
 
 // restartsMax bounds how often an audit begins again. Beside a busy copier it would never report a lost checkpoint otherwise.
@@ -181,6 +182,8 @@ func (a *audit) checkObject(ctx context.Context, it item) (intact bool, err erro
 	case errors.As(err, &other):
 		a.noteLostObject(it.key, "is missing or damaged in both stores", fmt.Errorf("%w; in %s: %w", damage.cause, a.transfer.from, other.cause))
 		return false, nil
+	case errors.Is(err, object.ErrDenied):
+		return false, fmt.Errorf("%s is missing or damaged, and these keys may not copy it again: %w", it.key, err)
 	case err != nil:
 		return false, err
 	}

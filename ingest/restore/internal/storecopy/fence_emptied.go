@@ -14,9 +14,10 @@ import (
 // a marker again: from `store mark`, or from a copier that backs the promoted site up. That undoes nothing.
 
 var errHandoverLost = &UnreadableError{
-	What: "it has closed for a promotion, and its store has lost the handover with all other objects since",
+	What: "it has closed for a promotion, and its store has lost the handover, and looks as if it was emptied since",
 	Remedy: "If its disk is not mounted, mount it. If the copy was promoted, point the clients there, and stop these brokers. " +
-		"If the promotion has not ended, run `thermocline promote --cancel` with --old-store.",
+		"If the promotion has not ended, run `thermocline promote --cancel` with --old-store. " +
+		`If all other objects are there, and you have deleted the handover to undo the promotion, take "remade":true out of cluster.json.`,
 	kind: object.ErrUnavailable,
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering/iceberg"
+	"thermocline/tiering/object"
 )
 
 // This file copies and mends the earlier versions that a restore may take an upsert table back to.
@@ -147,6 +148,9 @@ func (v *verifier) mendEarlierVersion(ctx context.Context, version *tables.Backu
 	err := putTable(ctx, v.Copier, version, nil, replace)
 	if errors.Is(err, ErrLoss) {
 		return nil
+	}
+	if errors.Is(err, object.ErrDenied) {
+		return fmt.Errorf("the copy lacks %s or one of its files, and these keys may not copy it: %w", version.MetadataKey(), err)
 	}
 
 	if err == nil {
