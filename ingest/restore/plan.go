@@ -232,11 +232,13 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 		return p, err
 	}
 
-	if p.notClosed != nil {
+	// A planned promotion looks again, and never carries such a plan out.
+	afterLoss := p.notClosed != nil && o.closedFor == 0
+	if afterLoss {
 		warnOfDeletedInput(p, &o)
 		warnOfLocalState(p, &o)
 	}
-	if p.notClosed != nil && !o.rehearsal {
+	if afterLoss && !o.rehearsal {
 		warnOfLateCommits(p, &o)
 		warnOfCachedSchemaIDs(p, &o)
 		warnOfMirrors(p, &o)

@@ -154,6 +154,10 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 			return err
 		}
 
+		if !h.Final() {
+			p.Say("an earlier run has closed the old site. To keep it open during the following check, interrupt this, and run --cancel first")
+		}
+
 		// What the earlier run has found is not recorded, and the copy may have lost objects since.
 		if err := repairCopy(ctx, p, "stays closed"); err != nil {
 			return fmt.Errorf("%w. The old site takes no writes: run this again", err)

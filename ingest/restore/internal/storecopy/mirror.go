@@ -22,6 +22,9 @@ import (
 // replacedBytesMax is more than any object has that brokers replace.
 const replacedBytesMax = 1 << 20
 
+// guardEvery is after how many schema entries a copier looks for a promotion again. A backlog of them can take minutes.
+const guardEvery = 16
+
 // copyRest copies the schema log, and the in-sync records if shards have changed. A restore reads those for their terms.
 func (r *round) copyRest(ctx context.Context, changed bool) error {
 	r.transfer.empty = false
@@ -82,7 +85,12 @@ func (r *round) copySchemas(ctx context.Context) error {
 		}
 	}
 
-	for _, number := range fresh {
+	for i, number := range fresh {
+		if i%guardEvery == guardEvery-1 {
+			if err := r.guard(ctx); err != nil {
+				return err
+			}
+		}
 		if err := copySchema(ctx, r.Copier, number); err != nil {
 			return err
 		}
@@ -115,6 +123,14 @@ func copySchema(ctx context.Context, c *Copier, number uint64) error {
 		it.check = nil
 		err = c.transfer.copy(ctx, it)
 	}
+
+	// A promotion copies the same entries as a copier that has yet to notice it.
+	if errors.Is(err, object.ErrExists) {
+		if alike, failed := isAlike(ctx, c.o.From, c.o.To, it.key); alike || failed != nil {
+			err = failed
+		}
+	}
+
 	if err == nil {
 		c.schemasAfter = it.key
 	}
