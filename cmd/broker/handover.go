@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/tiering/object"
+	"thermocline/tiering/schemalog"
 	"thermocline/wal/shard"
 	"thermocline/wal/sleep"
 )
@@ -183,17 +185,29 @@ func closeShard(ctx context.Context, b *Broker, r *replica.Replica) error {
 			return ctx.Err()
 		}
 
-		// The promotion copies the registry's entries once the shards have closed.
-		for b.station.Schemas().Writing() {
-			if !sleep.For(ctx, handOverEvery) {
-				return ctx.Err()
-			}
+		if !awaitSchemas(ctx, b.station.Schemas(), r.Log) {
+			return ctx.Err()
 		}
 	}
 
 	_, err = r.Do(ctx, shard.ClassSystem, &partition.Close{Token: h.ClosesFor()})
 	r.RenewHint()
 	return err
+}
+
+// awaitSchemas waits for the registry's writes, since a promotion copies its entries once the shards have closed.
+// It returns false if ctx ends first.
+func awaitSchemas(ctx context.Context, schemas *schemalog.Log, log *slog.Logger) bool {
+	if schemas.Writing() {
+		log.Info("the shard closes once a schema has been stored")
+	}
+
+	for schemas.Writing() {
+		if !sleep.For(ctx, handOverEvery) {
+			return false
+		}
+	}
+	return true
 }
 
 // errRequestEnded means that the store no longer has the request for which a shard has closed.

@@ -1,44 +1,52 @@
 package broker
 
 import (
-	"errors"
+	"context"
+	"log/slog"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	metadatamemory "thermocline/metadata/memory"
 	"thermocline/metadata/schema"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
 	"thermocline/tiering/schemalog"
 )
 
 // The client of a slow PUT repeats its request, and gets the id. So the promoted site must have that entry.
 func TestShardsCloseOnlyAfterASchemaThatIsBeingWritten(t *testing.T) {
 	t.Parallel()
-	s := startFirstSite(t, 1)
-	b := s.brokers[0]
-	p := s.promotion(func() error { return nil })
+	s := &firstSite{t: t, store: memory.New(memory.Options{}), copied: memory.New(memory.Options{})}
 
+	held, release := context.WithCancel(t.Context())
+	defer release()
 	writing := make(chan struct{})
 	begun := sync.OnceFunc(func() { close(writing) })
-	s.links[0].SetHook(func(op faulty.Op) error {
+
+	link := faulty.New(s.store, 1)
+	link.SetHook(func(op faulty.Op) error {
 		if op.Kind == object.OpPut && format.LayoutOf(op.Key).Folder == format.FolderSchemaEntries {
 			begun()
-
-			for t.Context().Err() == nil && b.fence().RefusalNow(t.Context()) == nil {
-				time.Sleep(handOverEvery)
-			}
-
-			// That is longer than shards take to close otherwise.
-			time.Sleep(b.fence().Every() + transactionsEnd + time.Second)
-			if replicasClosedFor(b) != 0 {
-				t.Error("a shard has closed during the PUT")
-			}
+			<-held.Done()
 		}
 		return nil
 	})
+
+	// With a store.copy.url the shards close sooner, well within the PUT's deadline.
+	b, err := Start(t.Context(), Options{
+		Config:   brokerConfig(t, 1, 1, "store.url", "file:///unused", "store.copy.url", "file://"+t.TempDir()),
+		Metadata: metadatamemory.New(), Uploads: link, Cold: link,
+		Logger: slog.New(slog.NewTextHandler(stopAt{"once a schema has been stored", release}, nil)),
+	})
+	s.must(err)
+	t.Cleanup(func() { s.must(b.Close()) })
+
+	until(t, b.Ready)
+	p := s.promotion(func() error { return nil })
 
 	registered := make(chan error, 1)
 	go func() {
@@ -50,14 +58,14 @@ func TestShardsCloseOnlyAfterASchemaThatIsBeingWritten(t *testing.T) {
 	}()
 
 	<-writing
-	_, _, err := p.Planned(t.Context(), time.Minute)
+	_, _, err = p.Planned(t.Context(), time.Minute)
 	s.must(err)
 
-	if _, err := s.copied.Head(t.Context(), schemalog.EntryKey(b.view.Cluster().Info.ID, 1)); errors.Is(err, object.ErrNotFound) {
-		t.Error("the promoted site lacks the schema")
+	if _, err := s.copied.Head(t.Context(), schemalog.EntryKey(b.view.Cluster().Info.ID, 1)); err != nil {
+		t.Fatalf("expected the schema at the promoted site, found %v", err)
 	}
 
-	// A broker that leads no shard holds no promotion up, so it cannot know that.
+	// A broker that leads no shard holds no promotion up, so none can count on that.
 	if err := <-registered; err == nil || !strings.Contains(err.Error(), "takes no writes") {
 		t.Errorf("expected a refusal of the closed site, found %v", err)
 	}
