@@ -19,7 +19,7 @@ func (*slowFence) Refusal() error { return nil }
 
 func (f *slowFence) RefusalNow(context.Context) error {
 	f.looks.Add(1)
-	time.Sleep(100 * time.Millisecond)
+	<-time.After(100 * time.Millisecond) // of the test's fake clock
 	return nil
 }
 
