@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -128,6 +129,8 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return errors.New("name the cluster to copy from, as in: thermocline mirror --from kafka:9092")
 	case o.fromRegistry.URLs == "" && (o.subjects.only.text != ".*" || o.subjects.exclude.text != ""):
 		return errors.New("--subjects and --exclude-subjects go with --from-registry")
+	case o.Topics.isCommaList() || o.Exclude.isCommaList():
+		return errors.New("--topics and --exclude take a regular expression, and no topic's name has a comma: write 'a|b'")
 	case !(o.megabytes >= 0):
 		return errors.New("--max-rate: write megabytes a second, or 0 for no limit")
 	}
@@ -214,6 +217,13 @@ type pattern struct {
 
 func (p *pattern) matches(name string) bool {
 	return p != nil && p.whole != nil && p.whole.MatchString(name) && !p.except.matches(name)
+}
+
+// commaSyntax finds where a comma belongs to a regular expression: in a repetition, or a class.
+var commaSyntax = regexp.MustCompile(`\{[^}]*\}|\[[^\]]*\]`)
+
+func (p *pattern) isCommaList() bool {
+	return strings.Contains(commaSyntax.ReplaceAllString(p.text, ""), ",")
 }
 
 // Set implements pflag.Value.

@@ -229,17 +229,13 @@ func (s *survey) checkStale(groups []group) {
 // That happens if it was copied without a note, or if the group has gone back to the source after reading here.
 func (g *group) mayMiss(p *position) bool {
 	topic := p.pair.to.topic
-
-	hasMoved := g.readHere[topic] || g.hadOneTopic
-	if p.belowNote {
-		hasMoved = slices.Contains(g.assigned, topic)
-	}
+	hasMoved := (g.readHere[topic] || g.hadOneTopic) && !g.setBack[topic]
 	return !hasMoved && !p.followsBack() && p.to.At > max(p.from.At, p.pair.from.start)
 }
 
 // whyInDoubt is for a position that mayMiss has found. where is a word for the target.
-func (p *position) whyInDoubt(where string) string {
-	if p.belowNote {
+func (g *group) whyInDoubt(p *position, where string) string {
+	if g.setBack[p.pair.to.topic] {
 		return "it was set back in the source since it was copied"
 	}
 	return "nothing shows that it has read " + where
@@ -255,7 +251,7 @@ func (s *survey) checkAhead(groups []group) {
 		for _, p := range g.positions {
 			if g.mayMiss(&p) {
 				command := s.groupCommand(g.name, kadm.Offset{Topic: p.pair.to.topic, Partition: p.pair.to.partition, At: noOffset})
-				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, p.whyInDoubt("here"), command)), "group %q in %v", g.name, p.pair)
+				s.add(stuck(fmt.Sprintf(text, p.from.At, p.to.At, g.whyInDoubt(&p, "here"), command)), "group %q in %v", g.name, p.pair)
 			}
 		}
 	}

@@ -30,6 +30,8 @@ type group struct {
 	// moved tells that it is known to have read in the target, and readHere has the topics of which that is known.
 	moved    bool
 	readHere map[string]bool
+	// setBack has the topics in which any of its offsets in the source is below its note. A reset may raise the others.
+	setBack map[string]bool
 	// hadOneTopic tells of former members, and of offsets in only one topic. Without notes, that alone explains an offset that is ahead.
 	hadOneTopic bool
 	// assigned are the topics of its members in the target, also earlier in a cut-over, or nil if none is known.
@@ -405,7 +407,7 @@ func (m *mirror) planCommits(g *group) (announced, due, copies kadm.Offsets) {
 			announced.Add(announce(want, p.to))
 			copies.Add(want)
 		case g.mayMiss(&p):
-			m.say.once("warning: group %q is further ahead in the target, and %s: the cut-over will refuse", g.name, p.whyInDoubt("there"))
+			m.say.once("warning: group %q is further ahead in the target, and %s: the cut-over will refuse", g.name, g.whyInDoubt(&p, "there"))
 		case p.isSetBackHere():
 			m.say.once("group %q was set back in the target, and stays there", g.name)
 		case p.to.At > want.At:

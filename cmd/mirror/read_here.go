@@ -63,13 +63,16 @@ func (g *group) noteMoved(hadMembers bool, here kadm.OffsetResponses) {
 	hadMembers = hadMembers || g.inTarget
 	g.moved = hadMembers || slices.ContainsFunc(g.positions, position.hasReadOn)
 
-	g.readHere = map[string]bool{}
+	g.readHere, g.setBack = map[string]bool{}, map[string]bool{}
 	for _, topic := range g.assigned {
 		g.readHere[topic] = true
 	}
 	for _, p := range g.positions {
 		if p.hasReadOn() || hadMembers && p.beyondNote {
 			g.readHere[p.pair.to.topic] = true
+		}
+		if p.belowNote {
+			g.setBack[p.pair.to.topic] = true
 		}
 	}
 

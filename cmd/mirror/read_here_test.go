@@ -37,7 +37,7 @@ func TestAGroupCountsAsMovedOnlyInTheTopicsThatItReadsHere(t *testing.T) {
 		"it has read on in one":         {notes: committedAt(50, "a"), refused: []string{"b"}},
 		"a later commit in the source":  {hadMembers: true, notes: committedAt(40, "a", "b")},
 		"the same, and never a member":  {notes: committedAt(40, "a", "b"), refused: []string{"a", "b"}},
-		"set back in the source since":  {hadMembers: true, assigned: []string{"a"}, notes: committedAt(60, "a", "b"), refused: []string{"b"}},
+		"set back in the source since":  {hadMembers: true, assigned: []string{"a"}, notes: committedAt(60, "a", "b"), refused: []string{"a", "b"}},
 		"an offset of an unknown owner": {hadMembers: true, notes: committedAt(noCopy, "a", "b"), refused: []string{"a", "b"}},
 	} {
 		here := committedAt(200, "a", "b")
