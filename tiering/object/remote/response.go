@@ -15,10 +15,9 @@ import (
 func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 	var found string
 	switch status := resp.StatusCode; {
-	case status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusMovedPermanently && resp.Header.Get("Location") != "":
+	case status == http.StatusFound || status == http.StatusSeeOther || status == http.StatusMovedPermanently && resp.Header.Get("Location") != "",
+		leadsToAnotherPath(r, resp):
 		// Following it would turn a PUT into a GET. S3's own 301, for another region, has no Location.
-		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
-	case leadsToAnotherPath(r, resp):
 		found = fmt.Sprintf("a redirect (HTTP %d) to %q", status, resp.Header.Get("Location"))
 	case c.isStaticFile(r, resp):
 		found = fmt.Sprintf("a web server's file of the type %q", resp.Header.Get("Content-Type"))
