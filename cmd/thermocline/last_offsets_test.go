@@ -32,6 +32,8 @@ type wideCluster struct {
 	lookUps, fetches, fetchedPartitions atomic.Int64
 	// epoch is that of all partitions. At first it is that of a restored cluster.
 	epoch atomic.Int32
+	// endsAtThree tells that serve has no more than the three records, so a long poll beyond them waits.
+	endsAtThree atomic.Bool
 	// nextLookUp is the response to the next look-up of a topic, if it is set.
 	nextLookUp atomic.Pointer[kmsg.MetadataResponse]
 }
@@ -64,7 +66,7 @@ func newWideCluster(t *testing.T, serve func(kmsg.FetchRequestTopicPartition, *k
 			for _, topic := range req.Topics {
 				c.fetchedPartitions.Add(int64(len(topic.Partitions)))
 			}
-			if waitsForRecords(req) {
+			if c.endsAtThree.Load() && waitsForRecords(req) {
 				fake.SleepControl(func() { <-t.Context().Done() })
 			}
 			if serve != nil && len(req.Topics) > 0 {
@@ -158,6 +160,7 @@ func TestLastOffsetsTakeFewRequests(t *testing.T) {
 			p.RecordBatches = batchAt(wanted.FetchOffset, 0)
 		}
 	})
+	c.endsAtThree.Store(true)
 
 	for _, test := range []struct {
 		command, prints     string
