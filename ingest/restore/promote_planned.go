@@ -133,16 +133,14 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if err := p.checkOld(ctx); err != nil {
 		return err
 	}
-	if err := checkIsSite(ctx, p.Old, p.cluster); err != nil {
-		return fmt.Errorf("--old-store: %w. Nothing was changed", err)
-	}
 
 	newest, err := newestHead(ctx, p.Old, p.cluster)
 	if err != nil {
 		return fmt.Errorf("the old store %s: %w", p.Old, err)
 	}
 	if newest == nil || newest.Owner != p.owner {
-		return fmt.Errorf("the old store %s was restored since it was copied, or is not the copy's source: run `thermocline store copy` first", p.Old)
+		return fmt.Errorf("the old store %s was restored since it was copied, or is not the copy's source: run `thermocline store copy` first. "+
+			"If that says that the copy was promoted, only a promotion without --planned can end that", p.Old)
 	}
 
 	h, err := p.handover(ctx)
@@ -150,19 +148,7 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 		return err
 	}
 	if h.Closes() {
-		if err := checkStayedClosed(ctx, p, h); err != nil {
-			return err
-		}
-
-		if !h.Final() {
-			p.Say("an earlier run has closed the old site. To keep it open during the following check, interrupt this, and run --cancel first")
-		}
-
-		// What the earlier run has found is not recorded, and the copy may have lost objects since.
-		if err := repairCopy(ctx, p, "stays closed"); err != nil {
-			return fmt.Errorf("%w. The old site takes no writes: run this again", err)
-		}
-		return nil
+		return checkSecondRun(ctx, p, h)
 	}
 	if p.Age() > staleCopy {
 		return fmt.Errorf("the copy is %v old, and the cluster would take no writes while it catches up: run `thermocline store copy` first", p.Age().Round(time.Minute))
@@ -173,10 +159,50 @@ func (p *Promotion) checkPlanned(ctx context.Context) error {
 	if err := checkOthers(); err != nil {
 		return err
 	}
+	if err := checkOldIsSite(ctx, p); err != nil {
+		return err
+	}
 	if err := repairCopy(ctx, p, "still takes writes"); err != nil {
 		return err
 	}
 	return checkOthers()
+}
+
+// checkOldIsSite refuses a copy as the old store. No broker would hear of the request to close, nor of its cancellation.
+func checkOldIsSite(ctx context.Context, p *Promotion) error {
+	if err := checkIsSite(ctx, p.Old, p.cluster); err != nil {
+		return fmt.Errorf("--old-store: %w. Nothing was changed", err)
+	}
+	return nil
+}
+
+// checkSecondRun is checkPlanned for a site that an earlier run has closed with own.
+func checkSecondRun(ctx context.Context, p *Promotion, own *storecopy.Handover) error {
+	if err := checkOldIsSite(ctx, p); err != nil {
+		return err
+	}
+	if err := checkStayedClosed(ctx, p, own); err != nil {
+		return err
+	}
+
+	if !own.Final() {
+		p.Say("an earlier run has closed the old site. To keep it open during the following check, interrupt this, and run --cancel first")
+	}
+
+	// What the earlier run has found is not recorded, and the copy may have lost objects since.
+	if err := repairCopy(ctx, p, "stays closed"); err != nil {
+		return fmt.Errorf("%w. The old site takes no writes: run this again", err)
+	}
+
+	// That can take hours, in which somebody may have opened the site.
+	now, err := p.handover(ctx)
+	if err != nil {
+		return err
+	}
+	if now.ClosesFor() != own.Token {
+		return errors.New("the promotion was cancelled during the check of the copy, so this run has promoted nothing")
+	}
+	return checkStayedClosed(ctx, p, now)
 }
 
 // checkStayedClosed is for a promotion that an earlier run has begun. If its request has left the old store meanwhile, the

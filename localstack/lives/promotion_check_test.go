@@ -70,3 +70,28 @@ func TestAPlannedPromotionRefusesACopyAsTheOldStore(t *testing.T) {
 		}
 	})
 }
+
+func TestASecondRunNoticesASiteThatHasOpenedDuringItsCheck(t *testing.T) {
+	for words, open := range map[string]func(scene){
+		"was cancelled during the check": func(s scene) { s.must(s.open(s.to.Store, s.bucket.Store).Cancel(s.ctx)) },
+		"may have taken writes": func(s scene) {
+			s.bucket.take(format.FolderHandovers.In(clusterID) + s.broker.view.Cluster().Info.Owner)
+		},
+	} {
+		t.Run(words, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.failAtTheDecision(false)
+
+				p := s.open(s.to.Store, s.bucket.Store)
+				p.Say = func(text string, _ ...any) {
+					if strings.Contains(text, checkingTheCopy) {
+						open(s)
+					}
+				}
+
+				_, _, err := p.Planned(s.ctx, time.Minute)
+				s.expect(err, nil, words)
+			})
+		})
+	}
+}
