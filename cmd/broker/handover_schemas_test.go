@@ -48,14 +48,16 @@ func TestShardsCloseOnlyAfterASchemaThatIsBeingWritten(t *testing.T) {
 	until(t, b.Ready)
 	p := s.promotion(func() error { return nil })
 
-	registered := make(chan error, 1)
-	go func() {
+	register := func() error {
 		_, err := b.station.Schemas().Change(t.Context(), func(state *schema.State) (*schema.Proposal, error) {
 			_, proposal, err := state.Register(schema.Request{Subject: "s", Schema: schema.Schema{Text: `"string"`}})
 			return proposal, err
 		})
-		registered <- err
-	}()
+		return err
+	}
+
+	registered := make(chan error, 1)
+	go func() { registered <- register() }()
 
 	<-writing
 	_, _, err = p.Planned(t.Context(), time.Minute)
@@ -68,5 +70,10 @@ func TestShardsCloseOnlyAfterASchemaThatIsBeingWritten(t *testing.T) {
 	// A broker that leads no shard holds no promotion up, so none can count on that.
 	if err := <-registered; err == nil || !strings.Contains(err.Error(), "takes no writes") {
 		t.Errorf("expected a refusal of the closed site, found %v", err)
+	}
+
+	_, err = b.fence().Read(t.Context())
+	if s.must(err); register() == nil {
+		t.Error("the replaced site has confirmed the schema to a client that tries again")
 	}
 }

@@ -44,6 +44,7 @@ type Options struct {
 	ReadOnly bool
 	// Fence, if set, says why the cluster takes no changes for now.
 	// If it also has the method RefusalNow(context.Context) error, that is asked after each entry.
+	// If it has MayBeReplaced() bool, that refuses the changes that need no entry too.
 	Fence interface{ Refusal() error }
 	// Losses, if set, gets the key of each entry that is missing or damaged, in place of the advice to a broker's operator.
 	Losses interface{ EntryLost(key string) }
@@ -274,7 +275,7 @@ func (l *Log) Change(ctx context.Context, decide func(*schema.State) (*schema.Pr
 			return err
 		})
 		if err != nil || r.proposal == nil {
-			return schema.Change{}, err
+			return schema.Change{}, cmp.Or(err, l.checkNotReplaced())
 		}
 
 		if l.o.ReadOnly {
@@ -314,6 +315,14 @@ func (l *Log) checkStillOpen(ctx context.Context) error {
 
 	if why := fence.RefusalNow(ctx); why != nil {
 		return schema.Errorf(schema.StoreFailed, "the change may have been stored, try again: %v", why)
+	}
+	return nil
+}
+
+// checkNotReplaced is for a change that is there already. Its PUT may have arrived after the promotion, and the client repeats it.
+func (l *Log) checkNotReplaced() error {
+	if fence, ok := l.o.Fence.(interface{ MayBeReplaced() bool }); ok && fence.MayBeReplaced() {
+		return schema.Errorf(schema.StoreFailed, "%v", l.o.Fence.Refusal())
 	}
 	return nil
 }

@@ -51,8 +51,8 @@ type Fence struct {
 	o FenceOptions
 	// stored is what the cluster's store has, and copied what the copy has.
 	stored, copied finding
-	// lost tells that a handover has vanished with all of the cluster's store.
-	lost atomic.Bool
+	// lost is set while the cluster's store lacks the handover for which the site has closed, and nobody has deleted that.
+	lost atomic.Pointer[UnreadableError]
 	// shardsClosedFor is the function of WatchShards, or nil.
 	shardsClosedFor atomic.Pointer[func() uint64]
 	// storeRead tells that a look into the cluster's store has succeeded.
@@ -198,6 +198,11 @@ func (f *Fence) passOn(ctx context.Context, h *Handover) {
 		return
 	}
 
+	// It would keep a site closed whose promotion is being undone.
+	if !h.Closes() && h.Token < f.closedFor() {
+		return
+	}
+
 	// This broker may still know that the damaged one had gone further.
 	if stored.after(h) {
 		h = stored
@@ -269,10 +274,7 @@ func (f *Fence) Unreadable() *UnreadableError {
 	if f == nil {
 		return nil
 	}
-	if f.lost.Load() {
-		return errHandoverLost
-	}
-	return cmp.Or(f.stored.unreadable.Load(), f.copied.unreadable.Load())
+	return cmp.Or(f.lost.Load(), f.stored.unreadable.Load(), f.copied.unreadable.Load())
 }
 
 // Closes tells whether the cluster must refuse writes.

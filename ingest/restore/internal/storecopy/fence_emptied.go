@@ -21,6 +21,14 @@ var errHandoverLost = &UnreadableError{
 	kind: object.ErrUnavailable,
 }
 
+// A store may finish a PUT long after its sender has given up.
+var errHandoverOutdated = &UnreadableError{
+	What: "it has closed for a promotion, and its store has the cancellation of an earlier one in place of that handover",
+	Remedy: "If the copy was promoted, run `thermocline promote` again with --old-store. If the promotion has not ended, add --cancel. " +
+		"If you are undoing it, delete that cancellation too.",
+	kind: object.ErrUnavailable,
+}
+
 // WatchShards gives the Fence a function that returns the highest token for which a replica of this broker has closed.
 // After a restart, only they remember a handover that the store has lost.
 func (f *Fence) WatchShards(closedFor func() uint64) { f.shardsClosedFor.Store(&closedFor) }
@@ -39,8 +47,12 @@ func (f *Fence) closedFor() uint64 {
 func (f *Fence) checkNotLost(ctx context.Context, h *Handover) error {
 	token := f.closedFor()
 	if token == 0 || f.o.InProcess || h != nil && (h.Closes() || h.Token >= token) {
-		f.lost.Store(false)
+		f.lost.Store(nil)
 		return nil
+	}
+	if h != nil {
+		f.lost.Store(errHandoverOutdated)
+		return errHandoverOutdated
 	}
 
 	emptied, err := f.wasEmptiedSince(ctx, token)
@@ -48,10 +60,12 @@ func (f *Fence) checkNotLost(ctx context.Context, h *Handover) error {
 		return fmt.Errorf("the store has no handover, and is not known to be the cluster's: %s: %w", err.Error(), object.ErrUnavailable)
 	}
 
-	f.lost.Store(emptied)
 	if emptied {
+		f.lost.Store(errHandoverLost)
 		return errHandoverLost
 	}
+
+	f.lost.Store(nil)
 	return nil
 }
 

@@ -22,6 +22,7 @@ func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
 		"by store mark":                   {owner: "old", remade: true, isClosed: true},
 		"by hand":                         {isClosed: true},
 		"with an earlier cancellation":    {remade: true, cancelled: true, isClosed: true},
+		"a late cancellation alone":       {owner: "old", cancelled: true, isClosed: true},
 		"by the copier of a backup":       {owner: "old", beside: copied, isClosed: true},
 		"by the promoted site's copier":   {owner: "new", beside: copied, isClosed: true},
 		"by going back":                   {owner: "newer", beside: promoted, isClosed: true},
