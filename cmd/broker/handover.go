@@ -181,12 +181,12 @@ func closeShard(ctx context.Context, b *Broker, r *replica.Replica) error {
 
 	// By then no broker begins the end of a transaction any more, and those that were begun are over.
 	if h.Closes() {
-		if !sleep.For(ctx, fence.Every()+transactionsEnd) || fence.Stored().ClosesFor() != h.ClosesFor() {
+		if !sleep.For(ctx, fence.Every()+transactionsEnd) || !awaitSchemas(ctx, b.station.Schemas(), r.Log) {
 			return ctx.Err()
 		}
 
-		if !awaitSchemas(ctx, b.station.Schemas(), r.Log) {
-			return ctx.Err()
+		if fence.Stored().ClosesFor() != h.ClosesFor() { // The promotion was cancelled meanwhile.
+			return nil
 		}
 	}
 

@@ -345,7 +345,7 @@ type fenced struct {
 
 var errDiscarded = errors.New("this store has become a copy of the promoted site's: stop this broker, and empty its data directory")
 
-// checkOwn fails if the store has become a copy, or may have.
+// checkOwn fails if the store has become a copy, or may have. One that has lost its handover may be one by now.
 func (f *Fence) checkOwn() error {
 	if h := f.Handover(); h != nil && h.Stage == Discarded {
 		return errDiscarded
@@ -353,11 +353,21 @@ func (f *Fence) checkOwn() error {
 	if f.stored.unreadable.Load() != nil {
 		return errors.New("nothing is changed in a store whose handover cannot be read: see `thermocline status`")
 	}
+	if f.lost.Load() != nil {
+		return errors.New("nothing is changed in a store that has lost its handover: see `thermocline status`")
+	}
 	return nil
 }
 
 // Put implements object.Store.
 func (s fenced) Put(ctx context.Context, key string, body object.Body, o object.PutOptions) error {
+	// In a store that was emptied since the last poll, this checkpoint would pass for proof that it was not.
+	if format.LayoutOf(key).Folder == format.FolderCheckpoints && s.fence.closedFor() != 0 {
+		if _, err := s.fence.Read(ctx); err != nil {
+			return object.NewError("put", key, object.ErrUnavailable, errors.New(err.Error()))
+		}
+	}
+
 	if err := s.fence.checkOwn(); err != nil {
 		return object.NewError("put", key, object.ErrUnavailable, err)
 	}

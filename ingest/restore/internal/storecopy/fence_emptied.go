@@ -69,31 +69,31 @@ func (f *Fence) checkNotLost(ctx context.Context, h *Handover) error {
 	return nil
 }
 
-// wasEmptiedSince tells whether the store has been filled anew after a token's time.
-// The marker's time alone does not tell: it is also new once the objects have been copied to another disk.
+// wasEmptiedSince tells whether the store has lost more than its handover after a token's time.
+// A closed site writes no checkpoint into a store without its handover. So it takes no clock to see that all was lost.
 func (f *Fence) wasEmptiedSince(ctx context.Context, token uint64) (bool, error) {
-	store, cluster := f.o.Store, f.o.Cluster
+	store := f.o.Store
 
-	info, err := store.Head(ctx, format.MarkerKey)
-	if err != nil || info.ModifiedUnixMilli <= int64(token) {
-		return false, err
-	}
-
-	mark, err := marker.Read(ctx, store)
-	if err != nil && !errors.Is(err, format.ErrCorrupt) || mark.Remade {
-		return mark.Remade, err
-	}
-
-	newest, err := newestReadable(ctx, store, cluster)
+	newest, err := newestReadable(ctx, store, f.o.Cluster)
 	if err != nil || newest == nil || newest.Owner != f.o.Owner {
 		return true, err
 	}
 
-	// A backup of this site has its checkpoints too. A store that was a copy once has its state for good, but then it was promoted.
-	copied, err := exists(ctx, store, StateKey(cluster))
-	if !copied {
+	// A backup of this site has its checkpoints too.
+	copied, err := ReadLimit(ctx, store, newest)
+	if copied != nil || err != nil && !errors.Is(err, format.ErrCorrupt) {
+		return true, err
+	}
+
+	// A rule of the bucket may have deleted only the older objects, the marker among them.
+	mark, err := marker.Read(ctx, store)
+	if errors.Is(err, format.ErrCorrupt) {
+		return false, nil
+	}
+	if err != nil || !mark.Remade {
 		return false, err
 	}
-	promoted, err := Promoted(ctx, store, cluster)
-	return !promoted, err
+
+	info, err := store.Head(ctx, format.MarkerKey)
+	return info.ModifiedUnixMilli > int64(token), err
 }

@@ -3,6 +3,7 @@ package storecopy
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
@@ -11,23 +12,22 @@ import (
 )
 
 func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
-	copied, promoted := []string{StateKey(cluster)}, []string{StateKey(cluster), PromotedKey(cluster)}
-
 	for name, c := range map[string]struct {
 		// owner is that of the store's checkpoint. Without one it has none.
-		owner                       string
-		beside                      []string
+		owner string
+		// copied is the owner whose checkpoints a copier has written there, if any.
+		copied                      string
 		remade, cancelled, isClosed bool
 	}{
 		"by store mark":                   {owner: "old", remade: true, isClosed: true},
 		"by hand":                         {isClosed: true},
 		"with an earlier cancellation":    {remade: true, cancelled: true, isClosed: true},
 		"a late cancellation alone":       {owner: "old", cancelled: true, isClosed: true},
-		"by the copier of a backup":       {owner: "old", beside: copied, isClosed: true},
-		"by the promoted site's copier":   {owner: "new", beside: copied, isClosed: true},
-		"by going back":                   {owner: "newer", beside: promoted, isClosed: true},
+		"by the copier of a backup":       {owner: "old", copied: "old", isClosed: true},
+		"by the promoted site's copier":   {owner: "new", copied: "new", isClosed: true},
+		"by going back":                   {owner: "newer", copied: "new", isClosed: true},
 		"on another disk":                 {owner: "old"},
-		"on another disk, after a return": {owner: "old", beside: promoted},
+		"on another disk, after a return": {owner: "old", copied: "older"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, own := t.Context(), memory.New(memory.Options{})
@@ -37,8 +37,8 @@ func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
 			running := runFence(t, own, nil)
 			twoLooks()
 
-			for _, key := range c.beside {
-				must(t, WriteJSON(ctx, own, key, "an object"))
+			if c.copied != "" {
+				must(t, writeState(ctx, own, cluster, &State{Points: []Point{{Checkpoint: 1, Owner: c.copied, Shards: map[uint32]Reach{}}}}))
 			}
 			if c.owner != "" {
 				_, err := archive.WriteCut(ctx, own, &format.Cut{Cluster: cluster, Number: 1, Owner: c.owner})
@@ -59,6 +59,44 @@ func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
 			must(t, WriteHandover(ctx, own, cluster, "old", h.Next(Cancelled, "b")))
 			if twoLooks(); running.Closes() || restarted.Closes() {
 				t.Errorf("%s: after a cancellation, found the refusals %v and %v", name, running.Refusal(), restarted.Refusal())
+			}
+		})
+	}
+}
+
+// The site's brokers go on writing checkpoints while it is closed, also between two polls of the fence.
+func TestAClosedSiteDoesNotOpenItselfWithACheckpoint(t *testing.T) {
+	for name, c := range map[string]struct {
+		// behind is how far the store's clock is behind that of the promotion.
+		behind time.Duration
+		polled bool
+	}{
+		"at once":               {},
+		"after a poll":          {polled: true},
+		"with a clock far back": {polled: true, behind: time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, own := t.Context(), memory.New(memory.Options{})
+			h := (*Handover)(nil).Next(Replaced, "b")
+			h.Token += uint64(c.behind.Milliseconds())
+			must(t, WriteHandover(ctx, own, cluster, "old", h))
+			f := runFence(t, own, nil)
+			twoLooks()
+
+			must(t, remove(ctx, own, own.Keys()))
+			must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s"}))
+			if c.polled {
+				twoLooks()
+			}
+
+			if _, err := archive.WriteCut(ctx, f.Guard(own), &format.Cut{Cluster: cluster, Number: 9, Owner: "old"}); err == nil {
+				t.Errorf("%s: expected the checkpoint to be refused", name)
+			}
+			if err := WriteJSON(ctx, f.Guard(own), cluster+"/progress/1", "an object"); err == nil {
+				t.Errorf("%s: expected other objects to be refused too", name)
+			}
+			if twoLooks(); !f.Closes() {
+				t.Errorf("%s: expected the site to stay closed", name)
 			}
 		})
 	}
