@@ -49,7 +49,7 @@ func newestOwners(ctx context.Context, store object.Store, cluster string) ([]st
 // formerOwners are those that the cluster of a plan will remember, the latest first.
 func formerOwners(ctx context.Context, p *Plan, o *Options) (former metadata.Owners, _ error) {
 	// What is restored in a copy is the successor, whether the old site is told before or afterwards.
-	if p.Copy != nil || o.IgnorePromotion {
+	if p.InCopy || o.IgnorePromotion {
 		return former, nil
 	}
 

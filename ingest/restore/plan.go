@@ -88,6 +88,8 @@ type Plan struct {
 	Brokers []*metadata.Broker
 	// Copy is how far the store is whole if `store copy` has written the checkpoint, else nil.
 	Copy *storecopy.Point
+	// InCopy tells that the store is still a copy. One that was promoted has older checkpoints of the copier too.
+	InCopy bool
 	// Replaced, unless nil, says that another site was promoted in the place of this store's cluster.
 	Replaced error
 
@@ -182,11 +184,11 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	}
 
 	// A copy is as far behind for a restore as for a promotion.
-	copied, err := isCopy(ctx, o.Store, p.newest)
-	if err != nil {
+	var err error
+	if p.InCopy, err = isCopy(ctx, o.Store, p.newest); err != nil {
 		return nil, err
 	}
-	if copied {
+	if p.InCopy {
 		o.unknownLives = max(o.unknownLives, livesSinceCopy)
 	}
 

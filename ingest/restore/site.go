@@ -7,7 +7,6 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
-	"thermocline/tiering/object"
 )
 
 // This file has what differs when a cluster is restored from a checkpoint of another site.
@@ -40,10 +39,9 @@ func promotionOf(ctx context.Context, p *Plan, o *Options, now time.Time) (metad
 
 // siteOf returns the id of the site at which a plan is carried out. The first cluster in a copy gives the site its
 // own owner as the id. Later restores keep that, also those that go back to a time before the promotion.
-func siteOf(ctx context.Context, p *Plan, store object.Store, newOwner string) (string, error) {
-	first, err := isCopy(ctx, store, p.newest)
-	if first || err != nil {
-		return newOwner, err
+func siteOf(p *Plan, newOwner string) (string, error) {
+	if p.InCopy {
+		return newOwner, nil
 	}
 
 	last, err := metadata.CutCluster(cutRows(p.newest))

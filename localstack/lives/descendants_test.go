@@ -63,6 +63,18 @@ func TestAFenceHoldsForWhatIsRestoredFromAReplacedSite(t *testing.T) {
 	})
 }
 
+// That restore begins with a checkpoint that the copier has written, in a store that is no copy any more.
+func TestAFenceHoldsForASiteThatIsTakenBackToBeforeItsOwnPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		third := s.restoreToBeforeThePromotion()
+		restored := s.plan(s.to.Store).Cut
+		s.must(s.refusal(restored, s.to.Store, third.Store))
+
+		s.promote(third)
+		s.expect(s.refusal(restored, s.to.Store, third.Store), nil, "takes no writes")
+	})
+}
+
 // The old site gives the offsets after that time to new records, which the promoted site lacks.
 func TestTheEndsOfAPromotionAllowForARestoreOfTheOldSiteToAnEarlierTime(t *testing.T) {
 	inScene(t, func(s scene) {
