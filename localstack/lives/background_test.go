@@ -282,7 +282,13 @@ func (l *life) restart() {
 	d := pick(l, []time.Duration{time.Second, time.Second, 8 * 24 * time.Hour})
 	l.note("the brokers are off for %v", d)
 	m := l.clone(l.stop())
+
+	if l.history.outages == nil {
+		l.history.outages = map[time.Time]time.Duration{}
+	}
+	l.history.outages[time.Now()] = d
 	l.sleep(d)
+
 	if err := l.start(m); err != nil {
 		l.failf("brokers with all their data do not start: %v", err)
 	}

@@ -333,7 +333,7 @@ func dueAfterRestore(h *history, wants map[*partitionLog]wanted, covered func(en
 		due[x] = !broken[x.producer]
 	}
 	return func(x *transaction) bool {
-		return due[x] && (x.producer.slot == 0 || !broken[x.producer] || missing.Sub(x.offsetEnded.at) > while)
+		return due[x] && (x.producer.slot == 0 || !broken[x.producer] || h.uptime(x.offsetEnded.at, missing) > while)
 	}
 }
 

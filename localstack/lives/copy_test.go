@@ -46,9 +46,10 @@ func TestCopies(t *testing.T) {
 // In 203 a transaction lacks a part, and the copy has no checkpoint from before it.
 // In 9024 a topic is created and deleted between two checkpoints.
 // In 12069 a partition has moved, and the bucket has lost its new shard's snapshot and its former shard's segment.
+// In 20593 a job goes back to the last checkpoint before an outage of eight days.
 func TestCopiesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{203, 224, 241, 322, 335, 7051, 9024, 9065, 9179, 9188, 9466, 12069} {
+	for _, seed := range []uint64{203, 224, 241, 322, 335, 7051, 9024, 9065, 9179, 9188, 9466, 12069, 20593} {
 		synctest.Test(t, func(t *testing.T) { withBackup(newLife(t, seed, pages), noBug).run() })
 	}
 }

@@ -23,6 +23,19 @@ type history struct {
 	transactions []*transaction
 	commits      []commit
 	shared       []commit // the start offsets of the share group
+	// outages has how long the brokers were off, by the time at which they stopped.
+	outages map[time.Time]time.Duration
+}
+
+// uptime is how long the brokers have run between two times. Only then do they write checkpoints.
+func (h *history) uptime(from, to time.Time) time.Duration {
+	total := to.Sub(from)
+	for stopped, length := range h.outages {
+		if !stopped.Before(from) && !stopped.Add(length).After(to) {
+			total -= length
+		}
+	}
+	return total
 }
 
 type topic struct {
