@@ -46,6 +46,8 @@ const (
 	// drillPatience is how long a partition may bring nothing but errors.
 	drillPatience = 10 * time.Second
 	drillAgain    = 100 * time.Millisecond
+	// drillSlowStore is how long it may bring empty responses. The broker is still reading from the store then.
+	drillSlowStore = 5 * time.Minute
 	// drillRestarts is how many checkpoints a drill tries that give it no further record.
 	drillRestarts = 3
 )
@@ -447,10 +449,19 @@ func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []
 // fetchPatiently begins its patience at the first failure. That may have taken any time, as when the drill was suspended.
 func (r *drillReader) fetchPatiently(ctx context.Context, p restore.Returning) (int64, error) {
 	next, err := r.fetch(ctx, p, p.Start)
-	for failed := time.Now(); err != nil && !r.failed.Load() && time.Since(failed) < drillPatience && sleep.For(ctx, drillAgain); {
+	for failed := time.Now(); err != nil && !r.failed.Load() && time.Since(failed) < patienceWith(err) && sleep.For(ctx, drillAgain); {
 		next, err = r.fetch(ctx, p, p.Start)
 	}
 	return next, err
+}
+
+var errNotDelivered = errors.New("the store has not delivered it in time: see that the link to it is not too slow")
+
+func patienceWith(err error) time.Duration {
+	if errors.Is(err, errNotDelivered) {
+		return drillSlowStore
+	}
+	return drillPatience
 }
 
 // fetch reads one response, checks each batch, and returns the offset after the last.
@@ -465,7 +476,7 @@ func (r *drillReader) fetch(ctx context.Context, p restore.Returning, offset int
 // count decodes the records of whole batches from an offset on.
 func (r *drillReader) count(batches []byte, offset int64) (next int64, _ error) {
 	if len(batches) == 0 {
-		return offset, errors.New("the response has no records")
+		return offset, errNotDelivered
 	}
 
 	var records int64

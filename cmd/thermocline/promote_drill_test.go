@@ -65,6 +65,31 @@ func TestTheDrillRepeatsAFetchThatHasTimedOut(t *testing.T) {
 	}
 }
 
+// Over a slow link, the broker responds without records until its read has ended.
+func TestTheDrillWaitsForASlowStore(t *testing.T) {
+	t.Parallel()
+	c, _, address := controlled(t)
+
+	// The drill pauses after each, so these outlast its patience with errors.
+	empty := int64(drillPatience/drillAgain) + 10
+
+	var fetches atomic.Int64
+	c.ControlKey(int16(kmsg.Fetch), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		serve := func(_ kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+			if fetches.Add(1) > empty {
+				p.RecordBatches = batchAt(0, 0)
+			}
+		}
+		return respondToFetch(r.(*kmsg.FetchRequest), serve), nil, true
+	})
+
+	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
+	if err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", End: 1}, nil, false); err != nil {
+		t.Errorf("expected the record after %d empty responses, found after %d the error %v", empty, fetches.Load(), err)
+	}
+}
+
 // A fetch of one partition costs a GET for each segment, however little that has of it.
 func TestTheDrillFetchesPartitionsTogether(t *testing.T) {
 	t.Parallel()
