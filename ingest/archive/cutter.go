@@ -491,6 +491,8 @@ func (c *Cutter) trim(ctx context.Context) error {
 		stored[i], written[i] = k.StoredUnixMilli, k.unixMilli
 	}
 
+	mendLostTimes(stored, written, c.o.View.Cluster().Info.Created)
+
 	window, exact := c.window()
 	over := expired(stored, written, c.now().Sub(c.seen), window, exact)
 	if len(over) == 0 {

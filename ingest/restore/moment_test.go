@@ -81,7 +81,12 @@ func (f *former) copied() object.Store { return f.copiedAfter(24 * time.Hour) }
 func (f *former) copiedAfter(delay time.Duration) object.Store {
 	f.t.Helper()
 	pass(delay)
-	ctx, to := f.t.Context(), memory.New(memory.Options{})
+	return f.copiedInto(memory.New(memory.Options{}))
+}
+
+func (f *former) copiedInto(to object.Store) object.Store {
+	f.t.Helper()
+	ctx := f.t.Context()
 	var list []object.Info
 	f.must(archive.ListAll(ctx, f.store, "", "", func(i object.Info) { list = append(list, i) }))
 	for _, i := range list {
