@@ -2,7 +2,6 @@ package restore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -38,8 +37,9 @@ func Found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	tick := time.NewTicker(askAgain)
 	defer tick.Stop()
 	var said time.Time
+	var last standby
 	for {
-		info, err := found(ctx, store, meta, proposed, log)
+		info, err := found(ctx, store, meta, proposed, &last, log)
 		lost := errors.Is(err, marker.ErrOtherStore)
 		if !lost && !errors.Is(err, object.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return info, err
@@ -62,13 +62,19 @@ func Found(ctx context.Context, store object.Store, meta metadata.Store, propose
 	}
 }
 
-func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
+func found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, last *standby, log *slog.Logger) (metadata.ClusterInfo, error) {
 	info, err := metadata.FindCluster(ctx, meta)
 	if !errors.Is(err, metadata.ErrNotFound) {
 		return info, err
 	}
 	within, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
+
+	if last.stillHolds(within, store) {
+		return info, last.why
+	}
+	*last = standby{}
+
 	cluster, unmarked, err := marker.Cluster(within, store)
 	if errors.Is(err, object.ErrNotFound) || errors.Is(err, object.ErrNoBucket) {
 		if err := checkAwaitsNone(ctx, store, meta); err != nil {
@@ -86,10 +92,14 @@ func found(ctx context.Context, store object.Store, meta metadata.Store, propose
 		return info, err
 	}
 
-	// A second site asks every second, for years. The head tells a copy, and the rows can have megabytes.
-	if err := checkOwnSite(ctx, store, cluster, nil); errors.Is(err, errStandby) {
-		_, unnoted := metadata.EnsureFounding(ctx, meta, rand.Text()) // for checkAwaitsNone
-		return info, cmp.Or(unnoted, err)
+	// A second site asks for years. The head tells a copy, and the rows can have megabytes.
+	if why := checkOwnSite(ctx, store, cluster, nil); errors.Is(why, errStandby) {
+		if _, err := metadata.EnsureFounding(ctx, meta, rand.Text()); err != nil { // for checkAwaitsNone
+			return info, err
+		}
+
+		*last = standby{cluster: cluster, at: time.Now(), why: why}
+		return info, why
 	}
 
 	c, err := ready(ctx, store, cluster)

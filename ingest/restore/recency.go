@@ -30,7 +30,7 @@ func (p *Plan) date(o *Options, newestSegments []object.Info) error {
 
 		// An archive may have dated all files to 1970.
 		modified := newestSegments[i].ModifiedUnixMilli
-		if newestSegments[i].Key != "" && modified < cluster.Created.UnixMilli() {
+		if newestSegments[i].Size > 0 && modified < cluster.Created.UnixMilli() {
 			modified = math.MaxInt64
 		}
 
