@@ -155,7 +155,8 @@ func (l leftBehind) table(out io.Writer) error {
 		return err
 	}
 
-	_, err := fmt.Fprintln(out, "Export each topic with: thermocline replay TOPIC --store OLD_URL --missing-from NEW_URL --format json")
+	_, err := fmt.Fprintln(out, "Export each topic with: thermocline replay TOPIC --store OLD_URL --missing-from NEW_URL --format json\n"+
+		"With hundreds of topics it is faster to name them all in one command, with --order time.")
 	return err
 }
 

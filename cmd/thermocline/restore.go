@@ -438,4 +438,5 @@ func clock(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC"
 
 // jobsWithOwnPositions is said after each loss, since nothing in the cluster tells whether there are such jobs.
 const jobsWithOwnPositions = "A job that keeps its own position and writes to this cluster, as with Spark, Flink or Bytewax, counts lost results as written. " +
-	"Set it back before it runs, or it skips that work. Stop Kafka Connect's workers before they reach this cluster, or source connectors do the same: see \"Consumers after a loss\" in docs/recovery.md."
+	"Set it back before it runs, or it skips that work. " +
+	"Stop all other jobs that write to this cluster before they reach it, Kafka Connect's workers too, and start them again: some do the same if they keep running. See \"Consumers after a loss\" in docs/recovery.md."

@@ -3,6 +3,7 @@ package storecopy
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -95,6 +96,9 @@ func (r *round) writeCheckpoint(ctx context.Context, c *checkpoint) error {
 	refused, err := putAnyhow(ctx, r.o.To, format.CutKey(r.cluster, c.Number), body, object.PutOptions{IfAbsent: true, CRC32C: object.CRC32C(c.body)})
 
 	// The next round finds out who has written one that exists.
+	if errors.Is(err, object.ErrExists) {
+		return fmt.Errorf("the destination %s: %w. A proxy has repeated this PUT, or something else writes there: the next run tells which", r.o.To, err)
+	}
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", r.o.To, err)
 	}
