@@ -491,8 +491,6 @@ func (c *Cutter) trim(ctx context.Context) error {
 		stored[i], written[i] = k.StoredUnixMilli, k.unixMilli
 	}
 
-	mendLostTimes(stored, written, c.o.View.Cluster().Info.Created)
-
 	window, exact := c.window()
 	over := expired(stored, written, c.now().Sub(c.seen), window, exact)
 	if len(over) == 0 {

@@ -41,20 +41,6 @@ func ExpiredByAge(unixMilli, written []int64, window, exact time.Duration) (over
 	return expired(unixMilli, written, 0, window, exact)
 }
 
-// mendLostTimes takes the written time of each checkpoint that seems older than its cluster, as when the files have
-// come out of an archive that dates all to 1970. If the newest seems so too, the store's clock is behind, and counts.
-func mendLostTimes(stored, written []int64, created time.Time) {
-	if len(stored) == 0 || stored[len(stored)-1] < created.UnixMilli() {
-		return
-	}
-
-	for i := range stored {
-		if stored[i] < created.UnixMilli() {
-			stored[i] = max(stored[i], written[i])
-		}
-	}
-}
-
 // expired picks the cuts whose time is over, of those stored at these times (Unix
 // milliseconds, by the store's clock, the oldest first), since when the newest is there.
 // A cut stands for the time until the next one, so it stays while that is in the window.

@@ -95,17 +95,3 @@ func TestACutFromAClockThatWasBehindDoesNotAgeTheEarlierOnes(t *testing.T) {
 		t.Errorf("expected the first two to stay, found %v over", over)
 	}
 }
-
-func TestCheckpointsThatHaveLostTheirTimesGoByTheWrittenOnes(t *testing.T) {
-	created, written := time.UnixMilli(5000), []int64{6000, 7000, 8000}
-
-	for name, c := range map[string]struct{ stored, want []int64 }{
-		"out of an archive":      {[]int64{0, 0, 8100}, []int64{6000, 7000, 8100}},
-		"a clock that is behind": {[]int64{1000, 2000, 3000}, []int64{1000, 2000, 3000}},
-		"a writer that is ahead": {[]int64{5100, 5200, 5300}, []int64{5100, 5200, 5300}},
-	} {
-		if mendLostTimes(c.stored, written, created); !slices.Equal(c.stored, c.want) {
-			t.Errorf("%s: expected %v, found %v", name, c.want, c.stored)
-		}
-	}
-}

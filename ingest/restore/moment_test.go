@@ -81,12 +81,7 @@ func (f *former) copied() object.Store { return f.copiedAfter(24 * time.Hour) }
 func (f *former) copiedAfter(delay time.Duration) object.Store {
 	f.t.Helper()
 	pass(delay)
-	return f.copiedInto(memory.New(memory.Options{}))
-}
-
-func (f *former) copiedInto(to object.Store) object.Store {
-	f.t.Helper()
-	ctx := f.t.Context()
+	ctx, to := f.t.Context(), memory.New(memory.Options{})
 	var list []object.Info
 	f.must(archive.ListAll(ctx, f.store, "", "", func(i object.Info) { list = append(list, i) }))
 	for _, i := range list {

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"math"
 	"time"
 
 	"thermocline/ingest/archive"
@@ -28,15 +27,9 @@ func (p *Plan) date(o *Options, newestSegments []object.Info) error {
 			records = min(records, lost.WrittenUnixMilli)
 		}
 
-		// An archive may have dated all files to 1970.
-		modified := newestSegments[i].ModifiedUnixMilli
-		if newestSegments[i].Size > 0 && modified < cluster.Created.UnixMilli() {
-			modified = math.MaxInt64
-		}
-
 		groups = min(groups, state)
 		complete = min(complete, records)
-		uploaded = max(uploaded, s.uploadedUntil(records, checkpoint, modified))
+		uploaded = max(uploaded, s.uploadedUntil(records, checkpoint, newestSegments[i].ModifiedUnixMilli))
 	}
 
 	for _, then := range p.rewoundTo {

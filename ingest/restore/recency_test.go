@@ -8,7 +8,6 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/partition"
 	"thermocline/metadata"
-	"thermocline/tiering/object/memory"
 	"thermocline/wal/batch"
 )
 
@@ -51,9 +50,6 @@ func TestACopyIsNoMoreRecentThanItsOriginal(t *testing.T) {
 				for _, delay := range []time.Duration{time.Second, time.Minute, 48 * time.Hour} {
 					expectTime(t, "a copy after "+delay.String(), looked(t, f.copiedAfter(delay), time.Time{}).Uploaded, snapshot.Add(tt.uploaded))
 				}
-
-				undated := memory.New(memory.Options{Now: func() time.Time { return time.Unix(0, 0) }})
-				expectTime(t, "a copy dated 1970", looked(t, f.copiedInto(undated), time.Time{}).Uploaded, snapshot.Add(tt.uploaded))
 			})
 		})
 	}

@@ -356,7 +356,7 @@ func (s *Store) Head(ctx context.Context, key string) (object.Info, error) {
 	if err != nil {
 		return object.Info{}, object.NewError("head", key, kind(err, object.ErrNotFound), err)
 	}
-	return object.Info{Key: key, Size: size, CRC32C: crc, HasCRC: true, ModifiedUnixMilli: info.ModTime().UnixMilli()}, nil
+	return object.Info{Key: key, Size: size, CRC32C: crc, HasCRC: true, ModifiedUnixMilli: storedUnixMilli(info)}, nil
 }
 
 // open opens an object's file and checks its trailer.

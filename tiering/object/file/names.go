@@ -10,8 +10,10 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"thermocline/tiering/object"
+	"thermocline/wal/vfs/system"
 )
 
 const (
@@ -220,5 +222,17 @@ func (s *Store) describe(key string) (object.Info, error) {
 	if err != nil {
 		return object.Info{}, err
 	}
-	return object.Info{Key: key, Size: max(0, info.Size()-trailerBytes), ModifiedUnixMilli: info.ModTime().UnixMilli()}, nil
+	return object.Info{Key: key, Size: max(0, info.Size()-trailerBytes), ModifiedUnixMilli: storedUnixMilli(info)}, nil
+}
+
+// beforeAnyRelease is a time at which no object can have been written.
+var beforeAnyRelease = time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// storedUnixMilli is a file's modification time, unless an archive has dropped that, and has dated it 1970 or 1980.
+// It then counts from its arrival. Else checkpoints and records without timestamps would expire at once.
+func storedUnixMilli(info fs.FileInfo) int64 {
+	if info.ModTime().Before(beforeAnyRelease) {
+		return system.Changed(info).UnixMilli()
+	}
+	return info.ModTime().UnixMilli()
 }

@@ -2,6 +2,7 @@ package system
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"syscall"
 	"time"
@@ -38,4 +39,12 @@ func Child(ownGroup bool) *syscall.SysProcAttr { return &syscall.SysProcAttr{Set
 
 func spaceOf(st *unix.Statfs_t) (total, free uint64) {
 	return st.Blocks * uint64(st.Bsize), st.Bavail * uint64(st.Bsize)
+}
+
+// Changed is when a file or its attributes were last changed. No tool can set that.
+func Changed(info fs.FileInfo) time.Time {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return time.Unix(st.Ctimespec.Unix())
+	}
+	return info.ModTime()
 }

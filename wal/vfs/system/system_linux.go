@@ -2,6 +2,7 @@ package system
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"syscall"
 	"time"
@@ -52,4 +53,12 @@ func Clock() (synchronized bool, within time.Duration, err error) {
 // Child is for a process that must not outlive this one, if need be in a process group of its own.
 func Child(ownGroup bool) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: ownGroup}
+}
+
+// Changed is when a file or its attributes were last changed. No tool can set that.
+func Changed(info fs.FileInfo) time.Time {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		return time.Unix(st.Ctim.Unix())
+	}
+	return info.ModTime()
 }

@@ -52,3 +52,6 @@ func Clock() (synchronized bool, within time.Duration, err error) {
 
 // Child has nothing to say of a process.
 func Child(bool) *syscall.SysProcAttr { return nil }
+
+// Changed knows only the modification time.
+func Changed(info fs.FileInfo) time.Time { return info.ModTime() }
