@@ -40,6 +40,7 @@ func raiseFence(b *Broker) {
 	o := restore.FenceOptions{
 		Cluster: info.ID, Owner: info.Owner, FormerOwners: info.Restored.Former,
 		Store: b.uploads.Store, ReadOnly: b.cfg.Role == config.Reader, InProcess: b.ownStore(), Logger: b.log,
+		Checkpoint: func() uint64 { return b.view.Cuts().Newest },
 	}
 	if url := b.cfg.Get("store.copy.url"); url != "" {
 		o.OpenCopy = func(ctx context.Context) (object.Store, error) {

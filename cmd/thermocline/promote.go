@@ -163,6 +163,11 @@ func cancelPromotion(ctx context.Context, promotion *restore.Promotion) error {
 		return err
 	}
 
+	if promotion.NoneBegun {
+		promotion.Say("Neither store has a promotion of this copy to cancel. If the first site takes no writes, `thermocline status` there says why. Start the copier again if it has ended.")
+		return nil
+	}
+
 	promotion.Say("The promotion is cancelled. The first site takes writes again within seconds, if it has store.copy.url or --old-store may write. Start the copier again if it has ended.")
 	return nil
 }

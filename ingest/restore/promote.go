@@ -44,6 +44,9 @@ type Promotion struct {
 	// Say is told what is being done, in words.
 	Say func(format string, args ...any)
 
+	// NoneBegun tells that Cancel has found no request to close in either store.
+	NoneBegun bool
+
 	// cluster and owner name the life that the copy is of.
 	cluster, owner string
 	asOf           time.Time
@@ -446,12 +449,17 @@ func (p *Promotion) Cancel(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// A new cancellation would open a site that has closed for another copy, if its store has lost that handover.
+	p.NoneBegun = h == nil && p.Old != nil && p.checkOld(ctx) == nil && p.neitherStoreCloses(ctx)
 	return p.cancel(ctx, h)
 }
 
 func (p *Promotion) cancel(ctx context.Context, h *storecopy.Handover) error {
-	if err := p.decide(ctx, h, storecopy.Cancelled); err != nil {
-		return err
+	if !p.NoneBegun {
+		if err := p.decide(ctx, h, storecopy.Cancelled); err != nil {
+			return err
+		}
 	}
 
 	// A later promotion needs the copier to stay away.

@@ -163,6 +163,21 @@ func TestACancellationFailsIfAnotherCopyWasPromoted(t *testing.T) {
 	})
 }
 
+// A site that has closed for the other copy would take a new cancellation for the end of that promotion.
+func TestACopyWithoutAPromotionWritesNoCancellation(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+
+		p := s.open(s.to.Store, s.bucket.Store)
+		s.must(p.Cancel(s.ctx))
+
+		if written := append(keysIn(s.bucket, "handovers/"), keysIn(s.to, "handovers/")...); len(written) > 0 || !p.NoneBegun {
+			s.failf("expected nothing to be cancelled, found %v", written)
+		}
+	})
+}
+
 func TestAPromotionAllowsForOneThatTheOldStoreTellsOf(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()

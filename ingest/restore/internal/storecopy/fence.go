@@ -39,6 +39,8 @@ type FenceOptions struct {
 	ReadOnly bool
 	// InProcess tells that the store is this process's memory, which has no marker.
 	InProcess bool
+	// Checkpoint returns the number of the last one that the cluster has written. It may be nil.
+	Checkpoint func() uint64
 	// OpenCopy is nil if the cluster knows of no copy.
 	OpenCopy func(context.Context) (object.Store, error)
 	Logger   *slog.Logger
@@ -198,8 +200,8 @@ func (f *Fence) passOn(ctx context.Context, h *Handover) {
 		return
 	}
 
-	// It would keep a site closed whose promotion is being undone.
-	if !h.Closes() && h.Token < f.closedFor() {
+	// Any other cancellation would keep a site closed whose promotion is being undone.
+	if token := f.closedFor(); !h.Closes() && (token == 0 || h.Token < token) {
 		return
 	}
 

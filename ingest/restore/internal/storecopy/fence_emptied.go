@@ -14,9 +14,9 @@ import (
 // a marker again: from `store mark`, or from a copier that backs the promoted site up. That undoes nothing.
 
 var errHandoverLost = &UnreadableError{
-	What: "it has closed for a promotion, and its store has lost the handover, and looks as if it was emptied since",
+	What: "it has closed for a promotion, and its store has lost the handover, and looks as if it was emptied or put back since",
 	Remedy: "If its disk is not mounted, mount it. If the copy was promoted, point the clients there, and stop these brokers. " +
-		"If the promotion has not ended, run `thermocline promote --cancel` with --old-store. " +
+		"If the promotion has not ended, run `thermocline promote --cancel` for that copy, with --old-store. " +
 		`If all other objects are there, and you have deleted the handover to undo the promotion, take "remade":true out of cluster.json.`,
 	kind: object.ErrUnavailable,
 }
@@ -74,9 +74,21 @@ func (f *Fence) checkNotLost(ctx context.Context, h *Handover) error {
 func (f *Fence) wasEmptiedSince(ctx context.Context, token uint64) (bool, error) {
 	store := f.o.Store
 
+	var written uint64
+	if f.o.Checkpoint != nil {
+		written = f.o.Checkpoint()
+	}
+
 	newest, err := newestReadable(ctx, store, f.o.Cluster)
 	if err != nil || newest == nil || newest.Owner != f.o.Owner {
 		return true, err
+	}
+
+	// A volume that was put back from a snapshot lacks the last one. One that is only damaged is still there.
+	if newest.Number < written {
+		if there, err := exists(ctx, store, format.CutKey(f.o.Cluster, written)); !there {
+			return true, err
+		}
 	}
 
 	// A backup of this site has its checkpoints too.

@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,4 +101,45 @@ func TestAClosedSiteDoesNotOpenItselfWithACheckpoint(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAStoreThatIsPutBackFromASnapshotOpensNoSite(t *testing.T) {
+	for name, c := range map[string]struct {
+		// The store has checkpoint 2, and a damaged checkpoint 3.
+		written  uint64
+		isClosed bool
+	}{
+		"put back":                      {written: 4, isClosed: true},
+		"undone":                        {written: 2},
+		"undone, with a damaged newest": {written: 3},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, own := t.Context(), memory.New(memory.Options{})
+			must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s"}))
+			_, err := archive.WriteCut(ctx, own, &format.Cut{Cluster: cluster, Number: 2, Owner: "old"})
+			must(t, err)
+			must(t, WriteJSON(ctx, own, format.CutKey(cluster, 3), "damage"))
+
+			f := NewFence(FenceOptions{Cluster: cluster, Owner: "old", Store: own, Checkpoint: func() uint64 { return c.written }, Logger: slog.New(slog.DiscardHandler)})
+			f.WatchShards(func() uint64 { return 7 })
+
+			if why := f.RefusalNow(ctx); (why != nil) != c.isClosed {
+				t.Errorf("%s: expected a refusal: %v, found %v", name, c.isClosed, why)
+			}
+		})
+	}
+}
+
+// A broker that has missed an undo would take it for a late PUT, and stay closed.
+func TestAnOpenSitePassesNoCancellationOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own, copied := memory.New(memory.Options{}), memory.New(memory.Options{})
+		must(t, WriteJSON(t.Context(), own, format.MarkerKey, "a marker"))
+		must(t, WriteHandover(t.Context(), copied, cluster, "old", (*Handover)(nil).Next(Cancelled, "c")))
+
+		f := runFence(t, own, copied)
+		if twoLooks(); f.Stored() != nil {
+			t.Errorf("expected no handover in the site's store, found %+v", f.Stored())
+		}
+	})
 }
