@@ -17,6 +17,9 @@ import (
 	"thermocline/wal/batch"
 )
 
+// fetchBytes is what one fetch asks for; a single larger batch comes all the same.
+const fetchBytes = 4 << 20
+
 // cluster is the source or the target.
 type cluster struct {
 	*kadm.Client
@@ -27,7 +30,6 @@ type cluster struct {
 	probesDenied atomic.Bool
 	// probesGuessed tells that the user is not shown how many there are.
 	probesGuessed atomic.Bool
-	sizes         fetchSizes
 }
 
 func newCluster(cl *kgo.Client) *cluster { return &cluster{Client: kadm.NewClient(cl), raw: cl} }
@@ -87,7 +89,7 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 	req := kmsg.NewPtrFetchRequest()
 	req.IsolationLevel = isolation
 	fetch.MarkProbe(req)
-	req.MaxBytes = c.sizes.of(reads[0].leader)
+	req.MaxBytes = fetchBytes
 	byNumber := map[int32][]*read{}
 	listed := map[string]int{}
 	for _, r := range reads {
@@ -96,7 +98,7 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: r.topic, TopicID: r.id})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = r.partition, r.offset, r.lastEpoch, req.MaxBytes
+		p.Partition, p.FetchOffset, p.LastFetchedEpoch, p.PartitionMaxBytes = r.partition, r.offset, r.lastEpoch, fetchBytes
 		if r.firstOnly {
 			p.PartitionMaxBytes = 1
 		}
@@ -108,7 +110,7 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 		r.batches, r.err = nil, errUnanswered
 		byNumber[r.partition] = append(byNumber[r.partition], r)
 	}
-	resp, err := c.fetchPaced(ctx, reads[0].leader, req)
+	resp, err := c.fetchUnthrottled(ctx, reads[0].leader, req)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}

@@ -134,7 +134,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 	case !(o.megabytes >= 0):
 		return errors.New("--max-rate: write megabytes a second, or 0 for no limit")
 	}
-	target, err := o.to.Client(ctx)
+	target, err := patientClient(ctx, &o.to)
 	if err != nil {
 		return fmt.Errorf("the target: %w", err)
 	}
@@ -171,7 +171,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		}
 		return m.abandonSource(ctx)
 	}
-	source, err := o.from.Client(ctx)
+	source, err := patientClient(ctx, &o.from)
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}

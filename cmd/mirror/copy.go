@@ -124,7 +124,7 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	}
 	l.source.fetch(ctx, reads...)
 	var writes []*write
-	var written []*pair
+	var written, passedOver []*pair
 	room := l.most
 	for i, p := range pairs {
 		l.fetchWithoutEpoch(ctx, p, reads[i])
@@ -141,12 +141,18 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 		records, err := p.last.follow(reads[i], &room, toAbort)
 		switch {
 		case l.troubles.add(err, "%v in the source", p):
+		case len(records) == 0 && reads[i].hw > reads[i].offset:
+			passedOver = append(passedOver, p)
 		case len(records) == 0:
 			l.pairs = append(l.pairs, p)
 		default:
 			writes, written = append(writes, &write{log: &p.to, records: records}), append(written, p)
 		}
 	}
+
+	// A broker sends a batch that is larger than a fetch only for the first partition that has records.
+	l.pairs = append(passedOver, l.pairs...)
+
 	if len(writes) > 0 {
 		l.target.append(ctx, writes)
 	}

@@ -3,6 +3,7 @@ package mirror
 import (
 	"errors"
 	"math"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"testing"
@@ -64,5 +65,35 @@ func TestTheLastBatchesOfManyCopiesAreReadTogether(t *testing.T) {
 	}
 	if found := l.troubles.first(); len(found) != 1 || !errors.Is(found[0], errDiverged) || len(l.pairs) != len(values)-1 {
 		t.Errorf("expected all but one copy to go on, found %d of %d, and %v", len(l.pairs), len(values), found)
+	}
+}
+
+// A fetch goes topic by topic, so an idle partition in front would take its busy neighbours there too.
+func TestPartitionsThatWerePassedOverComeFirstAndKeepTheirOrder(t *testing.T) {
+	source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+		asked := req.(*kmsg.FetchRequest).Topics[0]
+		topic := kmsg.FetchResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}
+		for _, wanted := range asked.Partitions {
+			p := kmsg.NewFetchResponseTopicPartition()
+			p.Partition, p.HighWatermark = wanted.Partition, int64(wanted.Partition%2)
+			topic.Partitions = append(topic.Partitions, p)
+		}
+		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{topic}}
+	})
+
+	l := &lane{mirror: &mirror{source: source, target: source}, troubles: &troubles{}, most: 1}
+	for number := range int32(4) {
+		p := &pair{from: onlyLog(t, source)}
+		p.from.partition = number
+		l.pairs = append(l.pairs, p)
+	}
+	l.step(t.Context())
+
+	var order []int32
+	for _, p := range l.pairs {
+		order = append(order, p.from.partition)
+	}
+	if want := []int32{1, 3, 0, 2}; !slices.Equal(order, want) {
+		t.Errorf("expected the order %v, found %v and %v", want, order, l.troubles.first())
 	}
 }
