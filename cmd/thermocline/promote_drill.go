@@ -46,8 +46,8 @@ const (
 	// drillPatience is how long a partition may bring nothing but errors.
 	drillPatience = 10 * time.Second
 	drillAgain    = 100 * time.Millisecond
-	// drillSlowStore is how long it may bring empty responses. The broker is still reading from the store then.
-	drillSlowStore = 5 * time.Minute
+	// drillEmptyFetches is how often it may bring nothing. The broker is still reading from the store then, and holds each for 5 s.
+	drillEmptyFetches = 60
 	// drillRestarts is how many checkpoints a drill tries that give it no further record.
 	drillRestarts = 3
 )
@@ -199,6 +199,8 @@ type drillReader struct {
 	records, bytes, done atomic.Int64
 	// failed is set once a partition could not be read. Thousands may share its object, so the others get no second try.
 	failed atomic.Bool
+	// storeHangs is set once a partition was waited for in vain. Until then, a lost object does not end the wait for others.
+	storeHangs atomic.Bool
 }
 
 // unread is the rest of a partition, from the offset on that cannot be read.
@@ -437,6 +439,7 @@ func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []
 	}
 	if err != nil {
 		r.failed.Store(true)
+		r.storeHangs.CompareAndSwap(false, errors.Is(err, errNotDelivered))
 		return fmt.Errorf("offset %d cannot be read: %w", p.Start, err)
 	}
 
@@ -449,7 +452,9 @@ func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []
 // fetchPatiently begins its patience at the first failure. That may have taken any time, as when the drill was suspended.
 func (r *drillReader) fetchPatiently(ctx context.Context, p restore.Returning) (int64, error) {
 	next, err := r.fetch(ctx, p, p.Start)
-	for failed := time.Now(); err != nil && !r.failed.Load() && time.Since(failed) < patienceWith(err) && sleep.For(ctx, drillAgain); {
+
+	failed := time.Now()
+	for tries := 1; r.triesAgain(err, tries, failed) && sleep.For(ctx, drillAgain); tries++ {
 		next, err = r.fetch(ctx, p, p.Start)
 	}
 	return next, err
@@ -457,11 +462,11 @@ func (r *drillReader) fetchPatiently(ctx context.Context, p restore.Returning) (
 
 var errNotDelivered = errors.New("the store has not delivered it in time: see that the link to it is not too slow")
 
-func patienceWith(err error) time.Duration {
+func (r *drillReader) triesAgain(err error, tries int, firstFailure time.Time) bool {
 	if errors.Is(err, errNotDelivered) {
-		return drillSlowStore
+		return !r.storeHangs.Load() && tries < drillEmptyFetches
 	}
-	return drillPatience
+	return err != nil && !r.failed.Load() && time.Since(firstFailure) < drillPatience
 }
 
 // fetch reads one response, checks each batch, and returns the offset after the last.
@@ -566,6 +571,9 @@ func (d *drilled) note(what string, err error) {
 
 func (d *drilled) table(out io.Writer) error {
 	read := "all that it has"
+	if len(d.Problems) > 0 {
+		read = "those that could be read"
+	}
 	if d.Sampled {
 		read = "only the oldest and the newest"
 	}

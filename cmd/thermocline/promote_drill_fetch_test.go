@@ -62,6 +62,7 @@ func TestTheDrillBlamesAllPartitionsOfAFetchThatFails(t *testing.T) {
 
 	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
 	reader.failed.Store(true) // It has no patience left.
+	reader.storeHangs.Store(true)
 
 	partitions := []*unread{{Returning: restore.Returning{Topic: "seeded", End: 1}}, {Returning: restore.Returning{Topic: "seeded", Partition: 1, End: 1}}}
 	reader.readAll(t.Context(), partitions, false)

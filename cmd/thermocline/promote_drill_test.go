@@ -70,8 +70,7 @@ func TestTheDrillWaitsForASlowStore(t *testing.T) {
 	t.Parallel()
 	c, _, address := controlled(t)
 
-	// The drill pauses after each, so these outlast its patience with errors.
-	empty := int64(drillPatience/drillAgain) + 10
+	const empty = 20
 
 	var fetches atomic.Int64
 	c.ControlKey(int16(kmsg.Fetch), func(r kmsg.Request) (kmsg.Response, error, bool) {
@@ -85,6 +84,7 @@ func TestTheDrillWaitsForASlowStore(t *testing.T) {
 	})
 
 	reader := &drillReader{fetcher: newLeaderFetcher(clientOf(t, address))}
+	reader.failed.Store(true) // Another partition has lost a segment.
 	if err := reader.read(t.Context(), &restore.Returning{Topic: "seeded", End: 1}, nil, false); err != nil {
 		t.Errorf("expected the record after %d empty responses, found after %d the error %v", empty, fetches.Load(), err)
 	}
@@ -116,7 +116,7 @@ func TestTheDrillFetchesPartitionsTogether(t *testing.T) {
 		t.Errorf("expected all but 5 records of the partitions 8 and 9, found %d records and %d failures", report.Records, len(left))
 	}
 
-	patient := int64(drillPatience / drillAgain)
+	patient := int64(drillPatience/drillAgain) + drillEmptyFetches
 	if fetches := c.fetches.Load(); fetches > patient+10 {
 		t.Errorf("expected at most %d fetches, found %d", patient+10, fetches)
 	}

@@ -124,7 +124,7 @@ func (v *inventory) later(ctx context.Context, l *laterSegments) error {
 	}
 
 	if missing := l.firstMissing(); missing != 0 && !l.damaged && !v.hasExpired(ctx, l.neededBy) {
-		v.lacks("the segment of shard %d that begins at Raft index %d is missing, and no other store of the same history has it", l.shard, missing)
+		v.lacks("the segment of shard %d that begins at Raft index %d is missing, and was found in no store that was asked", l.shard, missing)
 	}
 	return nil
 }
