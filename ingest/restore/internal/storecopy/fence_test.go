@@ -312,3 +312,36 @@ func TestAFlippedBitInAHandoverIsDamage(t *testing.T) {
 		store.Corrupt(key, at)
 	}
 }
+
+// Brokers that were stopped have never seen the final handover.
+func TestALatePutUndoesNoPromotion(t *testing.T) {
+	for _, stage := range []Stage{Closing, Cancelled} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, own := t.Context(), memory.New(memory.Options{})
+			must(t, WriteJSON(ctx, own, format.MarkerKey, "a marker"))
+
+			late := (*Handover)(nil).Next(stage, "b")
+			final := late.Next(Cancelled, "b").Next(Replaced, "b")
+			must(t, final.WriteOver(ctx, own, cluster, "old"))
+			must(t, WriteHandover(ctx, own, cluster, "old", late))
+
+			if f := runFence(t, own, nil); !f.MayBeReplaced() || f.Stored().ClosesFor() != final.Token {
+				t.Errorf("%s: expected the final handover, found %+v", stage, f.Stored())
+			}
+
+			// Brokers of 0.3.0 read only this key.
+			must(t, final.WriteOver(ctx, own, cluster, "old"))
+			if h, err := readHandoverAt(ctx, own, HandoverKey(cluster, "old")); !h.Final() {
+				t.Errorf("%s: expected a second run to write it again, found %+v and %v", stage, h, err)
+			}
+
+			// An undo that has left the spare.
+			must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+			next := final.Next(Cancelled, "c")
+			must(t, next.WriteOver(ctx, own, cluster, "old"))
+			if f := runFence(t, own, nil); f.Closes() {
+				t.Errorf("%s: expected a later handover to count, found %v", stage, f.Refusal())
+			}
+		})
+	}
+}

@@ -51,6 +51,9 @@ type Handover struct {
 	// Compared is the checksum of the promoted site's ends against which the store was held before it was Discarded.
 	// Release 0.3.0 leaves it out.
 	Compared uint32 `json:"compared,omitempty"`
+
+	// displaced tells that an earlier handover has taken this one's key, and only its spare is left.
+	displaced bool
 }
 
 // sinceWritten stands for the time of the handover's own object.
@@ -99,7 +102,7 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 		}
 		merged.Beyond = max(h.Beyond, there.Beyond)
 
-		if merged == *there {
+		if merged == *there && !there.displaced {
 			return nil
 		}
 	}
@@ -209,9 +212,31 @@ func ReadHandoverOfAny(ctx context.Context, store object.Store, cluster, owner s
 	return own, nil
 }
 
+// finalKey is the key of a final handover's spare. A store may finish a PUT long after its sender has given up. So a
+// cancellation of 12:00 can arrive at 12:03, and replace the final handover of 12:02. No such PUT has this key.
+func finalKey(cluster, owner string) string { return HandoverKey(cluster, owner) + ".final" }
+
 // ReadHandover returns what a store says to a life of a cluster, or nil. If that cannot be understood, the error is an UnreadableError.
 func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
-	key := HandoverKey(cluster, owner)
+	h, err := readHandoverAt(ctx, store, HandoverKey(cluster, owner))
+	if h == nil || h.Final() {
+		return h, err
+	}
+
+	final, err := readHandoverAt(ctx, store, finalKey(cluster, owner))
+	if err != nil {
+		return nil, err
+	}
+
+	// An older spare is left of a promotion that was undone.
+	if !final.Final() || !final.At.After(h.At) {
+		return h, nil
+	}
+	final.displaced = true
+	return final, nil
+}
+
+func readHandoverAt(ctx context.Context, store object.Store, key string) (*Handover, error) {
 	body, err := readIntact(ctx, store, key, readHandoverBytes)
 
 	var h *Handover
@@ -322,5 +347,10 @@ func (h *Handover) Next(stage Stage, store string) *Handover {
 
 // WriteHandover replaces what a store says to a life of a cluster.
 func WriteHandover(ctx context.Context, store object.Store, cluster, owner string, h *Handover) error {
+	if h.Final() {
+		if err := WriteJSON(ctx, store, finalKey(cluster, owner), h); err != nil {
+			return err
+		}
+	}
 	return WriteJSON(ctx, store, HandoverKey(cluster, owner), h)
 }
