@@ -45,7 +45,9 @@ func TestOnlySilenceOrACancellationEndsAResponse(t *testing.T) {
 			}
 
 			_ = conn.Close()
-			<-sent
+			if err := <-sent; (err == nil) != (c.want == nil) {
+				t.Errorf("%s: the sender has ended with %v", name, err)
+			}
 		})
 	}
 }

@@ -422,7 +422,7 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 		p.warnOfHandoverInOld(ctx) // The store may be back only now, and no later run can find what is written over.
 	}
 	if err == nil {
-		within, cancel := context.WithTimeout(ctx, oldStoreWithin)
+		within, cancel := context.WithTimeout(ctx, 2*oldStoreWithin) // A final one takes two PUTs.
 		defer cancel()
 		err = h.WriteOver(within, p.Old, p.cluster, p.owner)
 	}

@@ -115,7 +115,7 @@ func checkNotReplaced(ctx context.Context, r *round, began time.Time) (asOf time
 		newest.Owner, newest.Number = r.last.Owner, r.last.Checkpoint
 	}
 
-	h, err := ReadHandover(ctx, r.o.From, r.cluster, newest.Owner)
+	h, err := readHandover(ctx, r.o.From, r.cluster, newest.Owner, false)
 	if err != nil {
 		return began, fmt.Errorf("the source %s: %w", r.o.From, err)
 	}

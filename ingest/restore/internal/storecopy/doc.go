@@ -80,7 +80,7 @@
 //	closing ──> replaced ──> discarded
 //	   └──────> cancelled
 //
-//	<cluster>/handovers/<owner>.final     the same from "replaced" on; it counts while the first has an earlier stage and time
+//	<cluster>/handovers/<owner>.final     the same from "replaced" on; it counts if the first is gone, or has an earlier stage
 //	<cluster>/handovers/<owner>.<token>   "replaced" or "cancelled"; create-only, so that only one of the two happens
 //
 // A first copy of a replaced store gets the handover without that decision. This tells it from the copy's own.

@@ -183,7 +183,8 @@ func (f *Fence) watchCopy(ctx context.Context) {
 			}
 		}
 
-		h, err := ReadHandoverOfAny(ctx, store, f.o.Cluster, f.o.Owner, f.o.FormerOwners.List())
+		poll := func(owner string) (*Handover, error) { return readHandover(ctx, store, f.o.Cluster, owner, false) }
+		h, err := handoverOfAny(f.o.Owner, f.o.FormerOwners.List(), poll)
 		err = f.copied.note(ctx, store, "the copy", h, err)
 		f.report()
 		if err == nil {
@@ -231,7 +232,7 @@ func (f *Fence) read(ctx context.Context, proof bool) (*Handover, error) {
 		return nil, ctx.Err()
 	}
 
-	h, err := ReadHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner)
+	h, err := readHandover(ctx, f.o.Store, f.o.Cluster, f.o.Owner, proof || f.closedFor() != 0)
 	if h == nil && err == nil && proof && !f.o.InProcess {
 		err = checkRemoved(ctx, f.o.Store)
 	}
@@ -297,6 +298,10 @@ func (f *Fence) Refusal() error {
 	}
 
 	at := h.At.UTC().Format(time.RFC3339)
+	if h.displaced {
+		return fmt.Errorf("this site takes no writes: the copy %s was promoted at %s, and is the cluster now. If you are undoing that, delete %s too",
+			h.Store, at, finalKey(f.o.Cluster, f.o.Owner))
+	}
 	if h.Final() {
 		return fmt.Errorf("this site takes no writes: the copy %s was promoted at %s, and is the cluster now", h.Store, at)
 	}

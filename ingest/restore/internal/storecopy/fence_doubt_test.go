@@ -39,7 +39,7 @@ func TestASiteStaysClosedUnlessItsOwnCheckpointIsSeen(t *testing.T) {
 			} else {
 				must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s"}))
 			}
-			must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+			must(t, remove(ctx, own, bothKeys))
 
 			if twoLooks(); !f.Closes() {
 				t.Errorf("%s: expected a refusal, found none", name)

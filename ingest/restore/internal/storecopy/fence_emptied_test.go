@@ -46,7 +46,7 @@ func TestAMarkerThatIsWrittenIntoAnEmptiedStoreOpensNoSite(t *testing.T) {
 				must(t, err)
 			}
 			must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s", Remade: c.remade}))
-			must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+			must(t, remove(ctx, own, bothKeys))
 			if c.cancelled {
 				must(t, WriteHandover(ctx, own, cluster, "old", earlier))
 			}

@@ -13,6 +13,7 @@ import (
 
 	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
+	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
@@ -30,6 +31,9 @@ func runFence(t *testing.T, own, copied object.Store) *Fence {
 	f.Looked()
 	return f
 }
+
+// bothKeys are those of a final handover and its spare.
+var bothKeys = []string{HandoverKey(cluster, "old"), finalKey(cluster, "old")}
 
 func twoLooks() {
 	<-time.After(2 * FenceEvery)
@@ -121,7 +125,7 @@ func TestAnEmptyStoreUndoesNoPromotion(t *testing.T) {
 		must(t, WriteHandover(ctx, own, cluster, "old", (*Handover)(nil).Next(Replaced, "b")))
 		f := runFence(t, own, nil)
 
-		must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+		must(t, remove(ctx, own, bothKeys))
 		if twoLooks(); f.Refusal() == nil {
 			t.Error("a store without a marker has opened the site again")
 		}
@@ -334,14 +338,43 @@ func TestALatePutUndoesNoPromotion(t *testing.T) {
 			if h, err := readHandoverAt(ctx, own, HandoverKey(cluster, "old")); !h.Final() {
 				t.Errorf("%s: expected a second run to write it again, found %+v and %v", stage, h, err)
 			}
-
-			// An undo that has left the spare.
-			must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
-			next := final.Next(Cancelled, "c")
-			must(t, next.WriteOver(ctx, own, cluster, "old"))
-			if f := runFence(t, own, nil); f.Closes() {
-				t.Errorf("%s: expected a later handover to count, found %v", stage, f.Refusal())
-			}
 		})
 	}
+}
+
+// Otherwise an undo that has left it would hold only until the next cancellation.
+func TestASpareKeepsASiteClosedUntilItIsDeletedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, own := t.Context(), memory.New(memory.Options{})
+		must(t, marker.Write(ctx, own, format.Marker{Cluster: cluster, ID: "s"}))
+		_, err := archive.WriteCut(ctx, own, &format.Cut{Cluster: cluster, Number: 1, Owner: "old"})
+		must(t, err)
+
+		final := (*Handover)(nil).Next(Replaced, "b")
+		must(t, final.WriteOver(ctx, own, cluster, "old"))
+		running := runFence(t, own, nil)
+
+		must(t, WriteHandover(ctx, own, cluster, "old", final.Next(Cancelled, "c")))
+		if twoLooks(); !running.MayBeReplaced() {
+			t.Errorf("expected a cancellation of a later time to count for nothing, found %+v", running.Stored())
+		}
+
+		must(t, remove(ctx, own, []string{HandoverKey(cluster, "old")}))
+		twoLooks()
+		for _, f := range []*Fence{running, runFence(t, own, nil)} {
+			if why := f.Refusal(); why == nil || !strings.Contains(why.Error(), finalKey(cluster, "old")) {
+				t.Errorf("expected a refusal that names the spare, found %v", why)
+			}
+		}
+
+		// No snapshot from before proves that the shards have stayed closed.
+		if since, err := running.Stored().HeldSince(ctx, own, cluster, "old"); since < time.Now().UnixMilli() {
+			t.Errorf("expected no earlier time, found %d and %v", since, err)
+		}
+
+		must(t, remove(ctx, own, []string{finalKey(cluster, "old")}))
+		if twoLooks(); running.Closes() {
+			t.Errorf("expected the site to open, found %v", running.Refusal())
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -52,7 +53,7 @@ type Handover struct {
 	// Release 0.3.0 leaves it out.
 	Compared uint32 `json:"compared,omitempty"`
 
-	// displaced tells that an earlier handover has taken this one's key, and only its spare is left.
+	// displaced tells that only this handover's spare is left. Its own key is gone, or has an earlier stage.
 	displaced bool
 }
 
@@ -111,7 +112,7 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 	if merged.Final() {
 		merged.Since = sinceWritten
 	}
-	if merged.Final() && there.ClosesFor() == merged.Token {
+	if merged.Final() && there.ClosesFor() == merged.Token && !there.displaced {
 		// The fence must not wait for this. The later time only makes fewer snapshots count.
 		if since, err := there.HeldSince(ctx, store, cluster, owner); err == nil {
 			merged.Since = since
@@ -130,6 +131,9 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 // HeldSince tells since when the store that h was read from has had its token without a break, by that store's
 // clock, in Unix ms. Shards may have been open before that. It is 0 if the store does not tell.
 func (h *Handover) HeldSince(ctx context.Context, store object.Store, cluster, owner string) (int64, error) {
+	if h.displaced { // Brokers of 0.3.0 do not know the spare, and may be open now.
+		return math.MaxInt64, nil
+	}
 	if h.Final() && h.Since != sinceWritten {
 		return h.Since, nil
 	}
@@ -199,13 +203,17 @@ const FirstOwner = "first"
 
 // ReadHandoverOfAny is ReadHandover, unless a former owner of the cluster was replaced for good.
 func ReadHandoverOfAny(ctx context.Context, store object.Store, cluster, owner string, former []string) (*Handover, error) {
-	own, err := ReadHandover(ctx, store, cluster, owner)
+	return handoverOfAny(owner, former, func(owner string) (*Handover, error) { return ReadHandover(ctx, store, cluster, owner) })
+}
+
+func handoverOfAny(owner string, former []string, read func(owner string) (*Handover, error)) (*Handover, error) {
+	own, err := read(owner)
 	if err != nil || own.Final() {
 		return own, err
 	}
 
 	for _, earlier := range former {
-		if h, err := ReadHandover(ctx, store, cluster, earlier); err != nil || h.Final() {
+		if h, err := read(earlier); err != nil || h.Final() {
 			return h, err
 		}
 	}
@@ -218,22 +226,26 @@ func finalKey(cluster, owner string) string { return HandoverKey(cluster, owner)
 
 // ReadHandover returns what a store says to a life of a cluster, or nil. If that cannot be understood, the error is an UnreadableError.
 func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
+	return readHandover(ctx, store, cluster, owner, true)
+}
+
+// readHandover asks for a spare without a handover only if it is thorough. That halves the polls of a copier, and of a site that is open.
+func readHandover(ctx context.Context, store object.Store, cluster, owner string, thorough bool) (*Handover, error) {
 	h, err := readHandoverAt(ctx, store, HandoverKey(cluster, owner))
-	if h == nil || h.Final() {
+	if err != nil || h.Final() || h == nil && !thorough {
 		return h, err
 	}
 
-	final, err := readHandoverAt(ctx, store, finalKey(cluster, owner))
+	spare, err := readHandoverAt(ctx, store, finalKey(cluster, owner))
 	if err != nil {
 		return nil, err
 	}
-
-	// An older spare is left of a promotion that was undone.
-	if !final.Final() || !final.At.After(h.At) {
+	if !spare.Final() {
 		return h, nil
 	}
-	final.displaced = true
-	return final, nil
+
+	spare.displaced = true
+	return spare, nil
 }
 
 func readHandoverAt(ctx context.Context, store object.Store, key string) (*Handover, error) {
