@@ -1,13 +1,21 @@
 package mirror
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"thermocline/cmd/certs"
+	"thermocline/cmd/cli"
 )
 
 func TestOnlySilenceOrACancellationEndsAResponse(t *testing.T) {
@@ -50,4 +58,54 @@ func TestOnlySilenceOrACancellationEndsAResponse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The library takes the deadline away after each response.
+func TestAConnectionWithoutADeadlineGetsNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		near, far := net.Pipe()
+		conn := &patientConn{Conn: near}
+		defer func() { _ = conn.Close() }()
+
+		send := func() { _, _ = far.Write([]byte{1}) }
+		time.AfterFunc(time.Second, send)
+		time.AfterFunc(time.Hour, send)
+
+		setting := errors.Join(conn.SetReadDeadline(time.Now().Add(time.Minute)), conn.SetReadDeadline(time.Time{}))
+		if _, err := io.ReadFull(conn, make([]byte, 2)); setting != nil || err != nil {
+			t.Errorf("expected both bytes, found %v and %v", setting, err)
+		}
+	})
+}
+
+func TestAPatientClientUsesTheTLSSettings(t *testing.T) {
+	authority, err := certs.NewAuthority()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	trusted := filepath.Join(t.TempDir(), "ca.pem")
+	pem, issuing := authority.Broker(24*time.Hour, "127.0.0.1")
+	pair, parsing := tls.X509KeyPair(pem, pem)
+	if err := errors.Join(issuing, parsing, os.WriteFile(trusted, authority.Certificate(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	source, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.TLS(&tls.Config{Certificates: []tls.Certificate{pair}}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer source.Close()
+
+	from, flags := cli.Cluster{Bootstrap: source.ListenAddrs()[0]}, pflag.NewFlagSet("mirror", pflag.ContinueOnError)
+	from.Security.AddFlags(flags, "from-")
+	if err := flags.Set("from-tls-ca", trusted); err != nil {
+		t.Fatal(err)
+	}
+
+	client, err := patientClient(t.Context(), &from)
+	if err != nil {
+		t.Fatalf("expected a connection to a broker whose authority is trusted, found %v", err)
+	}
+	client.Close()
 }

@@ -39,3 +39,19 @@ func TestAThrottledFetchIsRepeated(t *testing.T) {
 		t.Errorf("expected the batch after three pauses, found %v and the error %v", b, err)
 	}
 }
+
+// A broker may also send the records, and ask for a pause before the next fetch.
+func TestRecordsThatComeWithAPauseAreTaken(t *testing.T) {
+	var fetches atomic.Int32
+	source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+		resp := responseWith(req.(*kmsg.FetchRequest), batchAt(0, 0, "a"))
+		if fetches.Add(1) == 1 {
+			resp.ThrottleMillis = 10
+		}
+		return resp
+	})
+
+	if b, err := cursorOn(t, source, 1).next(t.Context()); b == nil || fetches.Load() != 1 {
+		t.Errorf("expected the batch of one fetch, found %d bytes after %d, and the error %v", len(b), fetches.Load(), err)
+	}
+}

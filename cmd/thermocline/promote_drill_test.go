@@ -90,6 +90,29 @@ func TestTheDrillWaitsForASlowStore(t *testing.T) {
 	}
 }
 
+func TestALostSegmentDoesNotEndTheDrillsWaitForOtherPartitions(t *testing.T) {
+	t.Parallel()
+
+	// Partition 0 is lost, and the store delivers partition 1 for the third fetch.
+	var fetches atomic.Int64
+	c := newWideCluster(t, func(wanted kmsg.FetchRequestTopicPartition, p *kmsg.FetchResponseTopicPartition) {
+		if wanted.Partition == 0 {
+			p.ErrorCode = kerr.KafkaStorageError.Code
+		} else if fetches.Add(1) >= 3 {
+			p.RecordBatches = batchAt(0, 0)
+		}
+	})
+
+	reader := &drillReader{fetcher: newLeaderFetcher(c.client)}
+	reader.failed.Store(true) // It has no patience with errors left.
+
+	lost := reader.read(t.Context(), &restore.Returning{Topic: "wide", End: 1}, nil, false)
+	slow := reader.read(t.Context(), &restore.Returning{Topic: "wide", Partition: 1, End: 1}, nil, false)
+	if lost == nil || slow != nil {
+		t.Errorf("expected only the first partition to fail, found %v and %v", lost, slow)
+	}
+}
+
 // A fetch of one partition costs a GET for each segment, however little that has of it.
 func TestTheDrillFetchesPartitionsTogether(t *testing.T) {
 	t.Parallel()

@@ -178,6 +178,19 @@ func TestACopyWithoutAPromotionWritesNoCancellation(t *testing.T) {
 	})
 }
 
+// A disk that is not mounted shows no request to close, whatever it has.
+func TestAnEmptyOldStoreDoesNotShowThatNoPromotionHasBegun(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+
+		p := s.open(s.to.Store, s.emptyBucket().Store)
+		if err := p.Cancel(s.ctx); err == nil || p.NoneBegun {
+			s.failf("expected a failure to tell the old site, found %v, and that none has begun: %v", err, p.NoneBegun)
+		}
+	})
+}
+
 func TestAPromotionAllowsForOneThatTheOldStoreTellsOf(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()

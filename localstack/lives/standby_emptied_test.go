@@ -61,3 +61,41 @@ func TestNoClusterIsFoundedWhileEtcdCannotTellWhetherItsSiteHasWaited(t *testing
 		s.expect(err, metadata.ErrNotFound, "")
 	})
 }
+
+// firstCommitLost is an etcd whose first commit times out.
+type firstCommitLost struct {
+	metadata.Store
+	tried bool
+}
+
+// Commit implements metadata.Store.
+func (f *firstCommitLost) Commit(ctx context.Context, t metadata.Txn) (int64, error) {
+	if !f.tried {
+		f.tried = true
+		return 0, context.DeadlineExceeded
+	}
+	return f.Store.Commit(ctx, t)
+}
+
+// Until etcd has that note, a copy that comes back empty would get a new cluster.
+func TestABrokerThatHasFailedToNoteItsWaitTriesAgainAtOnce(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		meta := &firstCommitLost{Store: metadatamemory.New()}
+		s.expect(s.tryFounding(s.to.Store, meta), context.DeadlineExceeded, "is a copy of cluster")
+
+		s.expect(s.tryFounding(memory.New(memory.Options{}), meta), context.DeadlineExceeded, "was a copy, and is empty now")
+	})
+}
+
+func TestAWaitingBrokerTellsOfACopyThatHasGoneAway(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		copied := faulty.New(s.to.Store, 1)
+		time.AfterFunc(500*time.Millisecond, func() { copied.SetAway(true) })
+
+		s.expect(s.tryFounding(copied, metadatamemory.New()), faulty.ErrAway, "")
+	})
+}

@@ -224,6 +224,24 @@ func TestForbiddenCalls(t *testing.T) {
 	}
 }
 
+// Any other client drops a response that takes more than ten seconds, so a slow link would copy nothing.
+func TestTheMirrorMakesOnlyPatientClients(t *testing.T) {
+	for _, s := range tree(t) {
+		if s.pkg != "cmd/mirror" || s.test || s.path == "cmd/mirror/slow_link.go" {
+			continue
+		}
+
+		ast.Inspect(s.file, func(n ast.Node) bool {
+			if c, ok := n.(*ast.CallExpr); ok {
+				if called, ok := c.Fun.(*ast.SelectorExpr); ok && (called.Sel.Name == "Client" || callName(c) == "kgo.NewClient") {
+					t.Errorf("%s makes a client by itself: use patientClient", s.fset.Position(c.Pos()))
+				}
+			}
+			return true
+		})
+	}
+}
+
 func TestPackageNames(t *testing.T) {
 	refused := map[string]bool{"util": true, "utils": true, "common": true, "helper": true, "helpers": true, "misc": true, "base": true, "types": true}
 	for _, s := range tree(t) {

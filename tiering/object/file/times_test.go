@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"thermocline/tiering/object"
@@ -41,4 +42,24 @@ func TestAFileThatHasLostItsTimeCountsFromItsArrival(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Else nothing that has come from such an archive would ever expire.
+func TestAFileThatHasLostItsTimeStillAges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, t.TempDir())
+		putting := s.Put(t.Context(), "a", strings.NewReader(""), object.PutOptions{})
+		dating := os.Chtimes(filepath.Join(s.dir, "a"+objectSuffix), time.Unix(0, 0), time.Unix(0, 0))
+
+		first, heading := s.Head(t.Context(), "a")
+		<-time.After(time.Hour)
+		later, headingLater := s.Head(t.Context(), "a")
+		if err := errors.Join(putting, dating, heading, headingLater); err != nil {
+			t.Fatal(err)
+		}
+
+		if later.ModifiedUnixMilli != first.ModifiedUnixMilli {
+			t.Errorf("an hour later: expected the time %d, found %d", first.ModifiedUnixMilli, later.ModifiedUnixMilli)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package storecopy
 
 import (
+	"errors"
 	"log/slog"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,8 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/tiering/format"
 	"thermocline/tiering/marker"
+	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 )
 
@@ -140,6 +143,84 @@ func TestAnOpenSitePassesNoCancellationOn(t *testing.T) {
 		f := runFence(t, own, copied)
 		if twoLooks(); f.Stored() != nil {
 			t.Errorf("expected no handover in the site's store, found %+v", f.Stored())
+		}
+	})
+}
+
+// restartedFence is that of a broker whose shards have closed for a token, and whose cluster has written so many checkpoints.
+func restartedFence(own object.Store, token, written uint64) *Fence {
+	f := NewFence(FenceOptions{Cluster: cluster, Owner: "old", Store: own, Checkpoint: func() uint64 { return written }})
+	f.WatchShards(func() uint64 { return token })
+	return f
+}
+
+// storeWithCheckpoint has a marker, the site's first checkpoint, and no handover.
+func storeWithCheckpoint(t *testing.T, remade bool) object.Store {
+	own := memory.New(memory.Options{})
+	must(t, marker.Write(t.Context(), own, format.Marker{Cluster: cluster, ID: "s", Remade: remade}))
+
+	_, err := archive.WriteCut(t.Context(), own, &format.Cut{Cluster: cluster, Number: 1, Owner: "old"})
+	must(t, err)
+	return own
+}
+
+func TestNoFailedRequestOpensASiteWhoseStoreWasReplaced(t *testing.T) {
+	for name, c := range map[string]struct {
+		written  uint64
+		isBackup bool
+	}{
+		"by a snapshot": {written: 2},
+		"by a backup":   {written: 1, isBackup: true},
+	} {
+		ctx, own := t.Context(), storeWithCheckpoint(t, false)
+		if c.isBackup {
+			must(t, writeState(ctx, own, cluster, &State{Points: []Point{{Checkpoint: 1, Owner: "old", Shards: map[uint32]Reach{}}}}))
+		}
+
+		for failing, reached := int64(1), true; reached; failing++ {
+			reached = false
+
+			link := faulty.New(own, 1)
+			link.SetHook(func(op faulty.Op) error {
+				if op.N != failing {
+					return nil
+				}
+				reached = true
+				return object.ErrUnavailable
+			})
+
+			if _, err := restartedFence(link, 7, c.written).Read(ctx); err == nil {
+				t.Errorf("%s: request %d has failed: expected the site to stay closed", name, failing)
+			}
+		}
+	}
+}
+
+// The store may have been emptied, and the checkpoint would pass for proof that it was not.
+func TestAClosedSiteWritesNoCheckpointWhileItsHandoverCannotBeRead(t *testing.T) {
+	own := faulty.New(memory.New(memory.Options{}), 1)
+	own.SetHook(func(op faulty.Op) error {
+		if op.Key == HandoverKey(cluster, "old") {
+			return object.ErrUnavailable
+		}
+		return nil
+	})
+
+	guarded := restartedFence(own, 7, 1).Guard(own)
+	if _, err := archive.WriteCut(t.Context(), guarded, &format.Cut{Cluster: cluster, Number: 2, Owner: "old"}); !errors.Is(err, object.ErrUnavailable) {
+		t.Errorf("expected an outage, found %v", err)
+	}
+}
+
+func TestAMarkerThatWasRemadeBeforeAPromotionDoesNotHinderItsUndoing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		own := storeWithCheckpoint(t, true)
+
+		<-time.After(time.Hour)
+		h := (*Handover)(nil).Next(Replaced, "b")
+
+		if why := restartedFence(own, h.Token, 1).RefusalNow(t.Context()); why != nil {
+			t.Errorf("the operator has deleted the handover: expected no refusal, found %v", why)
 		}
 	})
 }
