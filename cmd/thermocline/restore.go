@@ -161,7 +161,9 @@ func (r *restoring) run(cmd *cobra.Command) (err error) {
 	if r.skip == 0 && !done {
 		o.Say(skip.Warning)
 	}
-	if plan.InCopy {
+	if copied, err := plan.InCopy(ctx, store); err != nil {
+		return err
+	} else if copied {
 		o.Say("This store is a copy. `thermocline promote` also ends its copier, and keeps the old site from taking writes.")
 	}
 	if r.dryRun {

@@ -235,7 +235,7 @@ func (p *Plan) takeOver(ctx context.Context, o *Options, snapshots []format.CutS
 		return err
 	}
 
-	if info.Restored.Promoted.Site, err = siteOf(p, info.Owner); err != nil {
+	if info.Restored.Promoted.Site, err = siteOf(ctx, p, o.Store, info.Owner); err != nil {
 		return err
 	}
 

@@ -49,8 +49,8 @@ func newestOwners(ctx context.Context, store object.Store, cluster string) ([]st
 // formerOwners are those that the cluster of a plan will remember, the latest first.
 func formerOwners(ctx context.Context, p *Plan, o *Options) (former metadata.Owners, _ error) {
 	// What is restored in a copy is the successor, whether the old site is told before or afterwards.
-	if p.InCopy || o.IgnorePromotion {
-		return former, nil
+	if copied, err := p.InCopy(ctx, o.Store); copied || err != nil || o.IgnorePromotion {
+		return former, err
 	}
 
 	h, err := storecopy.ReadHandover(ctx, o.Store, p.Cluster, p.newest.Owner)

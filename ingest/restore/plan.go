@@ -88,8 +88,6 @@ type Plan struct {
 	Brokers []*metadata.Broker
 	// Copy is how far the store is whole if `store copy` has written the checkpoint, else nil.
 	Copy *storecopy.Point
-	// InCopy tells that the store is still a copy. One that was promoted has older checkpoints of the copier too.
-	InCopy bool
 	// Replaced, unless nil, says that another site was promoted in the place of this store's cluster.
 	Replaced error
 
@@ -184,11 +182,11 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	}
 
 	// A copy is as far behind for a restore as for a promotion.
-	var err error
-	if p.InCopy, err = isCopy(ctx, o.Store, p.newest); err != nil {
+	copied, err := isCopy(ctx, o.Store, p.newest)
+	if err != nil {
 		return nil, err
 	}
-	if p.InCopy {
+	if copied {
 		o.unknownLives = max(o.unknownLives, livesSinceCopy)
 	}
 

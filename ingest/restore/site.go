@@ -7,6 +7,7 @@ import (
 
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
 )
 
 // This file has what differs when a cluster is restored from a checkpoint of another site.
@@ -37,11 +38,17 @@ func promotionOf(ctx context.Context, p *Plan, o *Options, now time.Time) (metad
 	return promoted, err
 }
 
+// InCopy tells whether the plan's store is still a copy. One that was promoted has older checkpoints of the copier too.
+func (p *Plan) InCopy(ctx context.Context, store object.Store) (bool, error) {
+	return isCopy(ctx, store, p.newest)
+}
+
 // siteOf returns the id of the site at which a plan is carried out. The first cluster in a copy gives the site its
 // own owner as the id. Later restores keep that, also those that go back to a time before the promotion.
-func siteOf(p *Plan, newOwner string) (string, error) {
-	if p.InCopy {
-		return newOwner, nil
+func siteOf(ctx context.Context, p *Plan, store object.Store, newOwner string) (string, error) {
+	first, err := p.InCopy(ctx, store)
+	if first || err != nil {
+		return newOwner, err
 	}
 
 	last, err := metadata.CutCluster(cutRows(p.newest))
