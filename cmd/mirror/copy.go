@@ -49,8 +49,10 @@ func (p *pair) place() place { return place{p.to.id, p.to.partition} }
 // copyRecords copies until a time; unless follow is set, only up to the surveyed ends.
 // Partitions with the same two leaders share a lane: one fetch, then one append.
 func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, follow bool) {
+	m.warnOfExpired(s.pairs)
+
 	routes := map[[2]int32][]*pair{}
-	for _, p := range s.pairs {
+	for _, p := range m.waits.longestFirst(s.pairs) {
 		route := [2]int32{p.from.leader, p.to.leader}
 		routes[route] = append(routes[route], p)
 	}
@@ -63,6 +65,8 @@ func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, fo
 		}
 	}
 	lanes.Wait()
+
+	m.waits = m.waits.after(s.pairs)
 	for _, p := range s.pairs {
 		p.last.sourceEpoch = p.from.epoch
 		m.last[p.place()] = p.last

@@ -62,6 +62,7 @@ type mirror struct {
 	last      map[place]lastBatch
 	overhead  time.Duration
 	lastGroup string
+	waits     waits
 }
 
 // round is a survey, and what was done about it.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -56,6 +57,34 @@ func TestOnlySilenceOrACancellationEndsAResponse(t *testing.T) {
 			if err := <-sent; (err == nil) != (c.want == nil) {
 				t.Errorf("%s: the sender has ended with %v", name, err)
 			}
+		})
+	}
+}
+
+func TestOnlyAStallEndsARequest(t *testing.T) {
+	const pieces = 5
+
+	for pause, want := range map[time.Duration]error{9 * time.Second: nil, 11 * time.Second: os.ErrDeadlineExceeded} {
+		synctest.Test(t, func(t *testing.T) {
+			near, far := net.Pipe()
+			conn := &patientConn{Conn: near}
+
+			var receiver sync.WaitGroup
+			receiver.Go(func() {
+				for err := error(nil); err == nil; {
+					<-time.After(pause)
+					_, err = io.ReadFull(far, make([]byte, writeBytes))
+				}
+			})
+
+			setting := conn.SetWriteDeadline(time.Now().Add(10 * time.Second))
+			n, err := conn.Write(make([]byte, pieces*writeBytes))
+			if setting != nil || !errors.Is(err, want) || (n == pieces*writeBytes) != (want == nil) {
+				t.Errorf("a piece every %v: expected %v, found %v and %v after %d bytes", pause, want, setting, err, n)
+			}
+
+			_ = conn.Close()
+			receiver.Wait()
 		})
 	}
 }
