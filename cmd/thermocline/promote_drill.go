@@ -449,24 +449,37 @@ func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []
 	return nil
 }
 
-// fetchPatiently begins its patience at the first failure. That may have taken any time, as when the drill was suspended.
-func (r *drillReader) fetchPatiently(ctx context.Context, p restore.Returning) (int64, error) {
-	next, err := r.fetch(ctx, p, p.Start)
-
-	failed := time.Now()
-	for tries := 1; r.triesAgain(err, tries, failed) && sleep.For(ctx, drillAgain); tries++ {
-		next, err = r.fetch(ctx, p, p.Start)
-	}
-	return next, err
-}
-
 var errNotDelivered = errors.New("the store has not delivered it in time: see that the link to it is not too slow")
 
-func (r *drillReader) triesAgain(err error, tries int, firstFailure time.Time) bool {
-	if errors.Is(err, errNotDelivered) {
-		return !r.storeHangs.Load() && tries < drillEmptyFetches
+// fetchPatiently tries again after empty responses and after errors.
+func (r *drillReader) fetchPatiently(ctx context.Context, p restore.Returning) (int64, error) {
+	var wait drillWait
+	for {
+		next, err := r.fetch(ctx, p, p.Start)
+		if err == nil || !r.triesAgain(&wait, err, time.Now()) || !sleep.For(ctx, drillAgain) {
+			return next, err
+		}
 	}
-	return err != nil && !r.failed.Load() && time.Since(firstFailure) < drillPatience
+}
+
+// drillWait is what one partition has brought instead of records.
+type drillWait struct {
+	empty int
+	// failingSince is when the errors in a row have begun, or zero. The first may have taken any time, as when the drill was suspended.
+	failingSince time.Time
+}
+
+func (r *drillReader) triesAgain(wait *drillWait, err error, now time.Time) bool {
+	if errors.Is(err, errNotDelivered) {
+		wait.empty++
+		wait.failingSince = time.Time{}
+		return !r.storeHangs.Load() && wait.empty < drillEmptyFetches
+	}
+
+	if wait.failingSince.IsZero() {
+		wait.failingSince = now
+	}
+	return !r.failed.Load() && now.Sub(wait.failingSince) < drillPatience
 }
 
 // fetch reads one response, checks each batch, and returns the offset after the last.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -110,6 +111,27 @@ func TestALostSegmentDoesNotEndTheDrillsWaitForOtherPartitions(t *testing.T) {
 	slow := reader.read(t.Context(), &restore.Returning{Topic: "wide", Partition: 1, End: 1}, nil, false)
 	if lost == nil || slow != nil {
 		t.Errorf("expected only the first partition to fail, found %v and %v", lost, slow)
+	}
+}
+
+func TestTheDrillsPatienceWithErrorsBeginsAtTheFirstOfARow(t *testing.T) {
+	var reader drillReader
+	var wait drillWait
+	began := time.Now()
+
+	for _, step := range []struct {
+		after time.Duration
+		err   error
+		again bool
+	}{
+		{0, kerr.KafkaStorageError, true},
+		{5 * time.Second, errNotDelivered, true},
+		{time.Minute, kerr.KafkaStorageError, true},
+		{time.Minute + drillPatience, kerr.KafkaStorageError, false},
+	} {
+		if again := reader.triesAgain(&wait, step.err, began.Add(step.after)); again != step.again {
+			t.Errorf("%v after %v: expected another try: %v", step.err, step.after, step.again)
+		}
 	}
 }
 
