@@ -52,7 +52,7 @@ func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, fo
 	m.warnOfExpired(s.pairs)
 
 	routes := map[[2]int32][]*pair{}
-	for _, p := range m.waits.longestFirst(s.pairs) {
+	for _, p := range m.waits.inTurn(s.pairs) {
 		route := [2]int32{p.from.leader, p.to.leader}
 		routes[route] = append(routes[route], p)
 	}

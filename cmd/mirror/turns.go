@@ -2,23 +2,43 @@ package mirror
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
-// waits counts the rounds in a row in which a partition was behind, and got nothing. A fetch goes to the first
-// partitions that have records. With 100 behind and 10 fetches in a round, the last 90 would wait until the first ten have caught up.
+// waits has the partitions that the last round has left behind, and for how many rounds each has got nothing.
+// A fetch goes to the first partitions that have records. With 100 behind and 10 fetches in a round, a fixed order
+// would let the last 90 wait until the first ten have caught up.
 type waits map[place]int
 
-// longestFirst returns the pairs in the order of their turns.
-func (w waits) longestFirst(pairs []*pair) []*pair {
-	return slices.SortedStableFunc(slices.Values(pairs), func(a, b *pair) int { return cmp.Compare(w[b.place()], w[a.place()]) })
+// inTurn returns the pairs in the order of their turns. Those that have kept up come first, since they take
+// little of a fetch. Then come those that have waited longest. Of equals, the one with fewer records to copy is first.
+func (w waits) inTurn(pairs []*pair) []*pair {
+	urgency := func(p *pair) int {
+		rounds, wasBehind := w[p.place()]
+		switch {
+		case p.to.end >= p.from.end:
+			return -1
+		case !wasBehind:
+			return math.MaxInt
+		}
+		return rounds
+	}
+
+	return slices.SortedStableFunc(slices.Values(pairs), func(a, b *pair) int {
+		return cmp.Or(cmp.Compare(urgency(b), urgency(a)), cmp.Compare(a.from.end-a.to.end, b.from.end-b.to.end))
+	})
 }
 
 // after returns the waits once a round has ended.
 func (w waits) after(pairs []*pair) waits {
 	next := waits{}
 	for _, p := range pairs {
-		if !p.grew && p.to.end < p.from.end {
+		switch {
+		case p.to.end >= p.from.end:
+		case p.grew:
+			next[p.place()] = 0
+		default:
 			next[p.place()] = w[p.place()] + 1
 		}
 	}
@@ -34,6 +54,6 @@ func (m *mirror) warnOfExpired(pairs []*pair) {
 	}
 
 	first := overtaken[0]
-	m.say.once("warning: the source has deleted records of %s before they were copied, such as the offsets %d to %d of %v. A group that already reads in the target misses them",
-		count(len(overtaken), "partition"), first.to.end, first.from.start-1, first)
+	m.say.once("warning: the source has deleted records of %s before they were copied, as in %v from offset %d on. A group that already reads in the target misses them",
+		count(len(overtaken), "partition"), first, first.to.end)
 }

@@ -18,8 +18,18 @@ func TestEachPartitionThatIsBehindGetsItsTurnAcrossRounds(t *testing.T) {
 			pairs = append(pairs, &pair{from: log{end: 100}, to: log{partition: number}})
 		}
 
+		// The last one gets a record in each round.
+		trickle := &pair{from: log{end: 1}, to: log{partition: partitions + 1}}
+		pairs = append(pairs, trickle)
+
+		ordered := w.inTurn(pairs)
+		if ordered[0] != trickle {
+			t.Fatalf("expected the partition that keeps up to be first, found %d", ordered[0].to.partition)
+		}
+		trickle.grew, trickle.to.end = true, trickle.from.end
+
 		left := servedInARound
-		for _, p := range w.longestFirst(pairs) {
+		for _, p := range ordered[1:] {
 			if left > 0 && p.from.end > 0 {
 				p.grew, served[p.to.partition] = true, true
 				left--
@@ -43,7 +53,7 @@ func TestRecordsThatExpireBeforeTheyAreCopiedAreNamed(t *testing.T) {
 		{from: log{topic: "late", start: 70, end: 90}, to: log{end: 50}},
 	})
 
-	if want := "of 1 partition before they were copied, such as the offsets 50 to 69 of late"; !strings.Contains(said.String(), want) {
+	if want := "of 1 partition before they were copied, as in late/0 from offset 50 on"; !strings.Contains(said.String(), want) {
 		t.Errorf("expected %q, found %q", want, &said)
 	}
 }
