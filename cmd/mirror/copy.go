@@ -173,6 +173,7 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 			p.to.end, p.grew, l.pairs = end, true, append(l.pairs, p)
 		} else if !l.troubles.add(writes[i].err, "%v in the target", p) {
 			p.to.end, p.grew, l.pairs = p.last.end, true, append(l.pairs, p)
+			p.copiedBytes += len(writes[i].records)
 			bytes += len(writes[i].records)
 		}
 	}

@@ -74,7 +74,9 @@ type pair struct {
 	stableInSource int64
 	// grew: something has been copied since.
 	grew bool
-	last lastBatch
+	// copiedBytes is how much.
+	copiedBytes int
+	last        lastBatch
 }
 
 // String names the partition.

@@ -6,6 +6,9 @@ import (
 	"slices"
 )
 
+// lightBytes is so little of a fetch that a partition need not wait for its next turn.
+const lightBytes = fetchBytes / 16
+
 // waits has the partitions that the last round has left behind, and for how many rounds each has got nothing.
 // A fetch goes to the first partitions that have records. With 100 behind and 10 fetches in a round, a fixed order
 // would let the last 90 wait until the first ten have caught up.
@@ -36,6 +39,7 @@ func (w waits) after(pairs []*pair) waits {
 	for _, p := range pairs {
 		switch {
 		case p.to.end >= p.from.end:
+		case p.grew && p.copiedBytes < lightBytes: // Kafka sends only one segment of a partition at a time.
 		case p.grew:
 			next[p.place()] = 0
 		default:

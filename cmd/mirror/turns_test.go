@@ -18,20 +18,20 @@ func TestEachPartitionThatIsBehindGetsItsTurnAcrossRounds(t *testing.T) {
 			pairs = append(pairs, &pair{from: log{end: 100}, to: log{partition: number}})
 		}
 
-		// The last one gets a record in each round.
-		trickle := &pair{from: log{end: 1}, to: log{partition: partitions + 1}}
+		// The last one gets a small segment in each round, and stays behind by another.
+		trickle := &pair{from: log{end: 20}, to: log{partition: partitions + 1}}
 		pairs = append(pairs, trickle)
 
 		ordered := w.inTurn(pairs)
 		if ordered[0] != trickle {
 			t.Fatalf("expected the partition that keeps up to be first, found %d", ordered[0].to.partition)
 		}
-		trickle.grew, trickle.to.end = true, trickle.from.end
+		trickle.grew, trickle.to.end, trickle.copiedBytes = true, 10, 50_000
 
 		left := servedInARound
 		for _, p := range ordered[1:] {
 			if left > 0 && p.from.end > 0 {
-				p.grew, served[p.to.partition] = true, true
+				p.grew, p.copiedBytes, served[p.to.partition] = true, fetchBytes, true
 				left--
 			}
 		}
