@@ -185,7 +185,8 @@ func TestABrokerWithoutTheStoreTakesNoChangesOnceShardsHaveClosed(t *testing.T) 
 
 	// Once the promotion is undone, the outage alone refuses nothing.
 	info := bystander.view.Cluster().Info
-	_, err = s.store.Delete(t.Context(), []string{format.FolderHandovers.In(info.ID) + info.Owner})
+	handover := format.FolderHandovers.In(info.ID) + info.Owner
+	_, err = s.store.Delete(t.Context(), []string{handover, handover + ".final"})
 	s.must(err)
 	until(t, func() error { return createTopicAt(t, bystander, "again") })
 }
