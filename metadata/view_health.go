@@ -92,6 +92,9 @@ func (v *View) setWatching(on bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.health.watching = on
+	if on { // Somebody may wait for Health.Healthy, and nothing else need change.
+		v.broadcast()
+	}
 }
 
 // probed takes a probe's outcome, and tells whether the store is back from an outage.

@@ -25,3 +25,17 @@ func TestSilenceCountsAsAnOutage(t *testing.T) {
 		}
 	}
 }
+
+// After an outage the view lists again, and only then watches. No later change may come to wake a waiter.
+func TestAWatchThatBeginsWakesThoseWhoWaitForHealth(t *testing.T) {
+	v := &View{advanced: make(chan struct{}), health: health{answering: true}}
+	changed := v.Changed()
+
+	v.setWatching(true)
+
+	select {
+	case <-changed:
+	default:
+		t.Errorf("expected a wake-up now that the view is %+v", v.Health())
+	}
+}
