@@ -135,7 +135,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		if len(r.groups) > 0 && (!follow || m.target.stillMirrors(ctx, s, names(s.mirrors))) {
 			m.followGroups(ctx, s, r.groups, follow)
 		}
-		m.trend.add(sample{time.Now(), m.meter.total(), s.lag()})
+		m.trend.add(sample{time.Now(), m.meter.written(), s.lag()})
 	}
 	r.whole = !r.grown && len(s.first()) == 0 && !slices.ContainsFunc(s.pairs, func(p *pair) bool { return p.to.end < p.from.end })
 	if r.whole {

@@ -117,6 +117,15 @@ func TestShareGroupsThatStayBehindAreNamed(t *testing.T) {
 	}
 }
 
+func TestComparedBytesDoNotCountAsCopied(t *testing.T) {
+	m := meter{limit: 1}
+	m.copied(3)
+
+	if wait := m.compare(1000); m.written() != 3 || wait < 10*time.Minute {
+		t.Errorf("expected 3 bytes, and a wait for all of them, found %d and %v", m.written(), wait)
+	}
+}
+
 func TestTimeLeftFollowsTheLag(t *testing.T) {
 	for lag, want := range map[int64]string{0: "2.0 MB/s, caught up", 750: "750 records behind, 31s left", 1200: "not catching up yet"} {
 		if found := (trend{{time.Unix(0, 0), 0, 1000}, {time.Unix(10, 0), 20e6, lag}}).String(); !strings.HasSuffix(found, want) {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"thermocline/cmd/cli"
@@ -17,7 +18,19 @@ type meter struct {
 	mu    sync.Mutex
 	bytes int64
 	paid  time.Time // when all that was copied is within the limit
+
+	// compared is the part of bytes that was only read.
+	compared atomic.Int64
 }
+
+// compare is copied for bytes that are only read. They count towards the rate too.
+func (m *meter) compare(bytes int) time.Duration {
+	m.compared.Add(int64(bytes))
+	return m.copied(bytes)
+}
+
+// written leaves out what was only compared.
+func (m *meter) written() int64 { return m.total() - m.compared.Load() }
 
 // copied counts bytes, and returns how long their lane is to wait.
 func (m *meter) copied(bytes int) time.Duration {

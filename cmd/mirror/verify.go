@@ -103,7 +103,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 		if err := deleted.add(ours, theirs); err != nil {
 			return err
 		}
-		if wait := m.meter.copied(len(theirs)); wait > 0 {
+		if wait := m.meter.compare(len(theirs)); wait > 0 {
 			sleep.For(ctx, wait)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
@@ -436,6 +437,9 @@ func (r *drillReader) read(ctx context.Context, p *restore.Returning, batches []
 	next, err := r.count(batches, p.Start)
 	if err != nil {
 		next, err = r.fetchPatiently(ctx, *p)
+	}
+	if errors.Is(err, kerr.KafkaStorageError) { // Kafka's text for it speaks of a broker's disk.
+		err = errors.New("an object is missing or damaged, or the store does not respond (KAFKA_STORAGE_ERROR)")
 	}
 	if err != nil {
 		r.failed.Store(true)

@@ -109,7 +109,7 @@ func TestALostSegmentDoesNotEndTheDrillsWaitForOtherPartitions(t *testing.T) {
 
 	lost := reader.read(t.Context(), &restore.Returning{Topic: "wide", End: 1}, nil, false)
 	slow := reader.read(t.Context(), &restore.Returning{Topic: "wide", Partition: 1, End: 1}, nil, false)
-	if lost == nil || slow != nil {
+	if lost == nil || !strings.Contains(lost.Error(), "the store does not respond") || slow != nil {
 		t.Errorf("expected only the first partition to fail, found %v and %v", lost, slow)
 	}
 }
