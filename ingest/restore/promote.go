@@ -442,7 +442,8 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 // Cancel gives up a planned promotion that has not been decided. The old site takes writes again, and a copier may run again.
 func (p *Promotion) Cancel(ctx context.Context) error {
 	if p.done {
-		return fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that", p.Copy)
+		return fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that. "+
+			"Nothing was changed, so an old site whose handover was deleted takes writes beside it. `thermocline promote` with --old-store closes that one again", p.Copy)
 	}
 
 	h, err := p.handover(ctx)

@@ -323,7 +323,7 @@ func (p *Promotion) giveUp(ctx context.Context, h *storecopy.Handover, cause err
 		return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes. The copy needs keys that may write", cause)
 	case err != nil:
 		return fmt.Errorf("%w. The old site may still refuse writes, since it could not be told (%v): run `thermocline promote --cancel` with --old-store. "+
-			"If the copy is lost for good, delete %s in the old store, and restart the old brokers", cause, err, storecopy.HandoverKey(p.cluster, p.owner))
+			"If the copy is lost for good, stop the second site's brokers, delete %s in the old store, and restart the old brokers", cause, err, storecopy.HandoverKey(p.cluster, p.owner))
 	}
 	return fmt.Errorf("%w. Nothing was promoted, and the old site takes writes again. Start the copier again if it has ended", cause)
 }

@@ -28,21 +28,23 @@ func ReplacedOwners(ctx context.Context, store object.Store, cluster string) ([]
 	return ownersWith(ctx, store, cluster, endsSuffix)
 }
 
-// ToldOwners lists the lives for which a store has a Handover.
+// ToldOwners lists the lives for which a store has a Handover, or its spare.
 func ToldOwners(ctx context.Context, store object.Store, cluster string) ([]string, error) {
-	return ownersWith(ctx, store, cluster, "")
+	owners, err := ownersWith(ctx, store, cluster, "", finalSuffix)
+	slices.Sort(owners)
+	return slices.Compact(owners), err
 }
 
-// ownersWith lists the owners whose HandoverKey exists with a suffix. No owner has a dot.
-func ownersWith(ctx context.Context, store object.Store, cluster, suffix string) (owners []string, _ error) {
+// ownersWith lists the owners whose HandoverKey exists with one of some suffixes. No owner has a dot.
+func ownersWith(ctx context.Context, store object.Store, cluster string, suffixes ...string) (owners []string, _ error) {
 	prefix := HandoversPrefix(cluster)
 
 	for info, err := range listing(ctx, store, prefix) {
 		if err != nil {
 			return nil, err
 		}
-		if name := strings.TrimPrefix(info.Key, prefix); path.Ext(name) == suffix {
-			owners = append(owners, strings.TrimSuffix(name, suffix))
+		if name := strings.TrimPrefix(info.Key, prefix); slices.Contains(suffixes, path.Ext(name)) {
+			owners = append(owners, strings.TrimSuffix(name, path.Ext(name)))
 		}
 	}
 	return owners, nil

@@ -298,7 +298,7 @@ func (f *Fence) Refusal() error {
 	}
 
 	at := h.At.UTC().Format(time.RFC3339)
-	if h.displaced {
+	if h.lapsed {
 		return fmt.Errorf("this site takes no writes: the copy %s was promoted at %s, and is the cluster now. If you are undoing that, delete %s too",
 			h.Store, at, finalKey(f.o.Cluster, f.o.Owner))
 	}

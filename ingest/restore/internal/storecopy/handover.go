@@ -55,6 +55,8 @@ type Handover struct {
 
 	// displaced tells that only this handover's spare is left. Its own key is gone, or has an earlier stage.
 	displaced bool
+	// lapsed tells that this key closes nothing either. Brokers of 0.3.0 do not know the spare, and may be open then.
+	lapsed bool
 }
 
 // sinceWritten stands for the time of the handover's own object.
@@ -112,7 +114,7 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 	if merged.Final() {
 		merged.Since = sinceWritten
 	}
-	if merged.Final() && there.ClosesFor() == merged.Token && !there.displaced {
+	if merged.Final() && there.ClosesFor() == merged.Token && !there.lapsed {
 		// The fence must not wait for this. The later time only makes fewer snapshots count.
 		if since, err := there.HeldSince(ctx, store, cluster, owner); err == nil {
 			merged.Since = since
@@ -131,7 +133,7 @@ func (h *Handover) WriteOver(ctx context.Context, store object.Store, cluster, o
 // HeldSince tells since when the store that h was read from has had its token without a break, by that store's
 // clock, in Unix ms. Shards may have been open before that. It is 0 if the store does not tell.
 func (h *Handover) HeldSince(ctx context.Context, store object.Store, cluster, owner string) (int64, error) {
-	if h.displaced { // Brokers of 0.3.0 do not know the spare, and may be open now.
+	if h.lapsed {
 		return math.MaxInt64, nil
 	}
 	if h.Final() && h.Since != sinceWritten {
@@ -222,7 +224,9 @@ func handoverOfAny(owner string, former []string, read func(owner string) (*Hand
 
 // finalKey is the key of a final handover's spare. A store may finish a PUT long after its sender has given up. So a
 // cancellation of 12:00 can arrive at 12:03, and replace the final handover of 12:02. No such PUT has this key.
-func finalKey(cluster, owner string) string { return HandoverKey(cluster, owner) + ".final" }
+func finalKey(cluster, owner string) string { return HandoverKey(cluster, owner) + finalSuffix }
+
+const finalSuffix = ".final"
 
 // ReadHandover returns what a store says to a life of a cluster, or nil. If that cannot be understood, the error is an UnreadableError.
 func ReadHandover(ctx context.Context, store object.Store, cluster, owner string) (*Handover, error) {
@@ -244,7 +248,8 @@ func readHandover(ctx context.Context, store object.Store, cluster, owner string
 		return h, nil
 	}
 
-	spare.displaced = true
+	// A request to close is also what a reader finds there between the two PUTs of a final handover.
+	spare.displaced, spare.lapsed = true, !h.Closes()
 	return spare, nil
 }
 
