@@ -399,13 +399,19 @@ func (p *progress) waitingSince(t *metadata.Topic) (since time.Time) {
 	if !p.trimNoticed.IsZero() {
 		note(p.trimNoticed)
 	}
+
+	// No deadline holds for what its old snapshots show.
+	if e.policy(t) == keep {
+		return since
+	}
+
 	for _, r := range e.Removals {
 		note(time.UnixMilli(r.Since))
 	}
-	if len(e.Purges) > 0 && e.policy(t) != keep {
+	if len(e.Purges) > 0 {
 		note(time.UnixMilli(e.Purges[0].Since))
 	}
-	if at := cmp.Or(e.Held, e.Pending); at != 0 && e.policy(t) != keep {
+	if at := cmp.Or(e.Held, e.Pending); at != 0 {
 		note(time.UnixMilli(at))
 	}
 	return since

@@ -81,6 +81,18 @@ func (p *people) said() (counts bool, warnings string) {
 	return !report.waitingSince.IsZero(), strings.Join(all.Warnings(func(*metadata.Topic) time.Duration { return -1 }), "\n")
 }
 
+// A restore leaves such a removal, and it lasts as long as time travel does.
+func TestTheMetricCountsNoRemovalOfATableThatErasesNothing(t *testing.T) {
+	p := progress{erasure: erasure{ByDefault: true, Removals: []removal{{Since: 1000}}}}
+
+	for setting, counts := range map[string]bool{"auto": true, "true": true, "false": false} {
+		topic := &metadata.Topic{Config: map[string]string{EraseSetting: setting}}
+		if since := p.waitingSince(topic); since.IsZero() == counts {
+			t.Errorf("%s=%s: expected it to count: %v, found the time %v", EraseSetting, setting, counts, since)
+		}
+	}
+}
+
 func TestAnErasedValueLeavesTheBucketWithinTheDeadline(t *testing.T) {
 	for _, deadline := range []time.Duration{5 * time.Minute, 24 * time.Hour} {
 		p := newPeople(t, deadline)
