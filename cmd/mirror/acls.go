@@ -31,11 +31,22 @@ func (r rule) String() string {
 }
 
 // allowsOn tells whether the rule allows something on a topic, by its name or a prefix of that.
-func (r rule) allowsOn(topic string) bool {
-	if r.resource != kmsg.ACLResourceTypeTopic || r.permission != kmsg.ACLPermissionTypeAllow {
+func (r rule) allowsOn(topic string) bool { return r.allows() && r.names(topic) }
+
+// names is covers without the rules about all topics.
+func (r rule) names(topic string) bool { return r.name != "*" && r.covers(topic) }
+
+func (r rule) allows() bool { return r.permission == kmsg.ACLPermissionTypeAllow }
+
+// covers tells whether the rule is about a topic, also as one of all.
+func (r rule) covers(topic string) bool {
+	switch {
+	case r.resource != kmsg.ACLResourceTypeTopic:
 		return false
+	case r.pattern == kmsg.ACLResourcePatternTypePrefixed:
+		return strings.HasPrefix(topic, r.name)
 	}
-	return topic == r.name || r.pattern == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(topic, r.name)
+	return r.name == topic || r.name == "*"
 }
 
 // rules lists all ACLs of a cluster.
@@ -155,15 +166,16 @@ func (s *survey) disputeRule(dispute error) {
 	}
 }
 
-// withhold takes out of from what the target lacks for topics that have been cut over, since it may have been revoked there.
-// What a mirror needs too is left in.
+// withhold takes out of from what the target lacks for topics that have been cut over. What allows may have been revoked
+// there. What denies may be meant for the source alone, to stop producers that have stayed behind.
+// What a mirror needs too is left in, and so is what denies beside a new rule that allows.
 func (m *mirror) withhold(ctx context.Context, s *survey, from, to map[rule]bool) error {
 	mirrored := names(slices.Concat(s.mirrors, s.missing))
-	unneeded := slices.DeleteFunc(without(from, to), func(r rule) bool { return slices.ContainsFunc(mirrored, r.allowsOn) })
+	unneeded := slices.DeleteFunc(without(from, to), func(r rule) bool { return slices.ContainsFunc(mirrored, r.names) })
 
 	// The survey does not know that a topic has moved if it is left out, or if the source has deleted it or fails to describe it.
 	concerned := slices.DeleteFunc(slices.Clone(s.inTarget), func(topic string) bool {
-		return !slices.ContainsFunc(unneeded, func(r rule) bool { return r.allowsOn(topic) })
+		return !slices.ContainsFunc(unneeded, func(r rule) bool { return r.names(topic) })
 	})
 	moved, err := m.target.movedAmong(ctx, concerned)
 	if err != nil {
@@ -176,7 +188,19 @@ func (m *mirror) withhold(ctx context.Context, s *survey, from, to map[rule]bool
 			delete(from, r)
 		}
 	}
+
+	granted := slices.DeleteFunc(without(from, to), func(r rule) bool { return !r.allows() })
+	for _, r := range unneeded {
+		if !r.allows() && slices.ContainsFunc(moved, r.names) && !slices.ContainsFunc(granted, r.overlaps) {
+			delete(from, r)
+		}
+	}
 	return nil
+}
+
+// overlaps tells whether two rules can be about the same topic.
+func (r rule) overlaps(other rule) bool {
+	return r.resource == other.resource && (r.covers(other.name) || other.covers(r.name))
 }
 
 // movedAmong returns those topics of the target that are known to have been cut over. Its user needs no rights on them.
@@ -213,7 +237,7 @@ func (c *cluster) movedAmong(ctx context.Context, topics []string) (moved []stri
 	return moved, nil
 }
 
-// concerns tells whether a rule is to be copied. What denies always is: a rule for a prefix
+// concerns tells whether a rule is to be copied, unless it is withheld. What denies always is: a rule for a prefix
 // would allow more without it.
 func (m *mirror) concerns(r rule, s *survey) bool {
 	switch {
@@ -276,6 +300,11 @@ func (m *mirror) followACLs(ctx context.Context, s *survey) error {
 		return err
 	}
 	nameOwnRules(m, s, from, to)
+
+	s.rules = map[rule]bool{}
+	maps.Copy(s.rules, from)
+	maps.Copy(s.rules, to)
+
 	for some := range slices.Chunk(without(from, to), namesAtOnce) {
 		req := kmsg.NewPtrCreateACLsRequest()
 		for _, r := range some {

@@ -135,20 +135,35 @@ func TestARevokedACLDoesNotComeBackWhileItsTopicIsDeletedInTheSource(t *testing.
 	}
 }
 
-func TestOnlyACLsThatAllowSomethingOnAnOpenTopicAreWithheld(t *testing.T) {
+func TestOnlyACLsAboutAnOpenTopicAreWithheld(t *testing.T) {
 	t.Parallel()
-	s := newSweep(t, startBroker(t), startBroker(t), "", 0)
+	s := newSweep(t, startBroker(t), startBroker(t), "app.", 0)
 	must(t, cuttingOver{s.mirror(s.first)}.cutOver(s.ctx, 0, nil))
+	found := &survey{inTarget: []string{s.first, s.second}, mirrors: []*topic{{name: s.second}}}
 
-	allowed := rule{resource: kmsg.ACLResourceTypeTopic, name: s.first, permission: kmsg.ACLPermissionTypeAllow}
-	denied, onMirror := allowed, allowed
-	denied.permission = kmsg.ACLPermissionTypeDeny
-	onMirror.name = s.second
+	on := func(name string, pattern kmsg.ACLResourcePatternType, permission kmsg.ACLPermissionType) rule {
+		return rule{resource: kmsg.ACLResourceTypeTopic, name: name, pattern: pattern, permission: permission}
+	}
+	const literal, prefix = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed
+	const allow, deny = kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
 
-	from := map[rule]bool{allowed: true, denied: true, onMirror: true}
-	must(t, s.mirror("").withhold(s.ctx, &survey{inTarget: []string{s.first, s.second}}, from, nil))
-	if from[allowed] || !from[denied] || !from[onMirror] {
-		t.Errorf("expected all but %v, found %v", allowed, from)
+	for name, copied := range map[string]map[rule]bool{
+		"on each topic":         {on(s.first, literal, allow): false, on(s.first, literal, deny): false, on(s.second, literal, allow): true, on(s.second, literal, deny): true},
+		"on both":               {on("app.", prefix, deny): true, on("*", literal, deny): true},
+		"beside a new prefix":   {on(s.first, literal, deny): true, on("app.", prefix, allow): true},
+		"beside a rule for all": {on(s.first, literal, deny): true, on("*", literal, allow): true},
+	} {
+		from := map[rule]bool{}
+		for r := range copied {
+			from[r] = true
+		}
+		must(t, s.mirror("").withhold(s.ctx, found, from, nil))
+
+		for r, want := range copied {
+			if from[r] != want {
+				t.Errorf("%s: expected %v to be copied: %v", name, r, want)
+			}
+		}
 	}
 }
 

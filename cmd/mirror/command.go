@@ -158,6 +158,8 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		}
 		defer from.Close()
 		defer to.Close()
+
+		from.ThrottledFor = 2 * time.Minute // Limits on requests usually count by the minute.
 		m.schemas = newSchemas(from, to, o.subjects, &m.say, o.verify)
 
 		m.schemas.flags = o.toFlags

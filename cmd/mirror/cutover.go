@@ -160,6 +160,7 @@ func (m cuttingOver) checkFirst(ctx context.Context) error {
 		m.checkRights(ctx, r)
 		m.checkDefaults(ctx, &r.survey)
 		m.nameUncopiedRules(ctx, &r.survey)
+		m.schemas.warnOfClosedSubjects(nil, r.rules)
 		if !m.acceptLoss {
 			m.checkReaders(ctx, &r.survey, r.groups)
 		}

@@ -64,6 +64,9 @@ func (s *schemas) checkPurged(ctx context.Context, list *troubles, inSource map[
 	}
 
 	for _, subject := range slices.Sorted(maps.Keys(liveHere)) {
+		if s.hasMoved(subject) { // Its records need these, whatever the source has deleted.
+			continue
+		}
 		if !shared[subject] { // The target may have subjects of its own.
 			s.tell("warning: only the target has subject %s: if the source has deleted it permanently, run %s`thermocline schema delete %s%s` here",
 				subject, s.unlockAdvice(ctx, subject), shellWord(subject), s.flags)
@@ -87,7 +90,7 @@ func (s *schemas) nameDeleted(ctx context.Context, inSource map[schema.Place]cli
 	for _, subject := range slices.Sorted(maps.Keys(allHere)) {
 		for _, number := range allHere[subject] {
 			at := schema.Place{Subject: subject, Version: number}
-			if _, there := inSource[at]; !there && !slices.Contains(liveHere[subject], number) {
+			if _, there := inSource[at]; !there && !slices.Contains(liveHere[subject], number) && !s.hasMoved(subject) {
 				s.tell("warning: only the target has the deleted version %d of subject %s, so its id still resolves: if the source has deleted it permanently, %s",
 					number, subject, s.purgeAdvice(ctx, at, true))
 			}

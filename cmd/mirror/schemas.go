@@ -43,6 +43,8 @@ type schemas struct {
 	wanted map[string]subjectSettings
 	// settings has those that the target is known to have, by subject.
 	settings map[string]subjectSettings
+	// open has the target's topics that are no mirrors.
+	open map[string]bool
 	// next is when a mirror that follows looks again.
 	next time.Time
 
@@ -132,7 +134,7 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	}
 
 	for _, v := range slices.Backward(order) {
-		if ours, there := s.copied[placeOf(v)]; there && v.Deleted && !ours.deleted {
+		if ours, there := s.copied[placeOf(v)]; there && v.Deleted && !ours.deleted && !s.keepsLive(placeOf(v), liveHere) {
 			list.add(judged(s.deleteVersion(ctx, v)), "the deletion of version %d of subject %s", v.Version, v.Subject)
 		}
 	}
@@ -358,8 +360,32 @@ func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
 	// A subject that was deleted permanently here has lost its settings.
 	delete(s.settings, v.Subject)
 
-	v.Deleted = false
+	text, err := s.asRegistered(ctx, v)
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
+	}
+
+	v.Text, v.Deleted = text, false
 	return s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
+}
+
+// asRegistered returns a version's text, or its descriptor if the source has made the text from that. Records name a
+// nested Protobuf message by its position, and the entries of a map may have another one in the text.
+func (s *schemas) asRegistered(ctx context.Context, v client.Version) (string, error) {
+	if v.Type != schema.Protobuf || !strings.Contains(v.Text, "map<") {
+		return v.Text, nil
+	}
+
+	serialized, err := s.source.Get(ctx, versionPath(placeOf(v))+"?deleted=true&format=serialized")
+	if code := schema.CodeOf(err); err != nil && (code == 0 || code.Status() == http.StatusTooManyRequests) {
+		return "", err
+	}
+
+	// Not every registry has that format, or a descriptor that can be read here. Its text is all that it goes by then.
+	if parsed, err := s.target.Parse(ctx, serialized.Schema); err != nil || parsed.Text() != v.Text {
+		return v.Text, nil
+	}
+	return serialized.Text, nil
 }
 
 // withAdvice adds how to go on if the target cannot read a schema, or has given its id to another.

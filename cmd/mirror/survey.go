@@ -41,6 +41,8 @@ type survey struct {
 	disputes []error
 	// aclRefused tells that the target has failed to create one of the source's ACLs.
 	aclRefused bool
+	// rules are the ACLs that the target has, or has been given in this round.
+	rules map[rule]bool
 }
 
 // topic is a topic of the source, and what the target has of it.

@@ -221,6 +221,8 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 		}
 	}
 	if m.schemas != nil {
+		m.schemas.noteOpenTopics(s)
+
 		// No round mends a conflict, so the target is not merely behind then.
 		if err := m.schemas.copy(ctx, false); errors.Is(err, errSchemaMissing) && !lasts(err) {
 			list.add(err, "schemas")
@@ -232,6 +234,7 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 	s.add(err, "ACLs")
 	nameOwnRules(m, s, from, to)
 	m.nameUncopiedRules(ctx, s)
+	m.schemas.warnOfClosedSubjects(from, to)
 	for _, r := range without(from, to) {
 		lacks("the ACL %v", r)
 	}

@@ -60,6 +60,9 @@ type format interface {
 // Parsed is a valid schema with all that it refers to. Any goroutine may use it.
 type Parsed struct{ format format }
 
+// Text is the schema as a registry stores it. That of a Protobuf descriptor is printed from it.
+func (p *Parsed) Text() string { return p.format.Text() }
+
 // Parse reads a schema that a registry has accepted, however lax that was. Errors are those of resolve, or an Error.
 func Parse(s Schema, resolve Resolver) (*Parsed, error) { return parse(s, resolve, source.Stored) }
 

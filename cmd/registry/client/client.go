@@ -55,6 +55,9 @@ func (a *Address) AddOwnFlag(f *pflag.FlagSet) {
 
 // Client sends requests to one registry. Any goroutine may use it.
 type Client struct {
+	// ThrottledFor, if set before the first request, is for how long one is repeated after a 429.
+	ThrottledFor time.Duration
+
 	flag     string
 	urls     []string
 	security *cli.Security
@@ -103,7 +106,7 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 		}
 	}
 
-	for end := time.Now().Add(retryFor); ; {
+	for began := time.Now(); ; {
 		for _, base := range c.urls {
 			err = c.send(ctx, method, base, path, body, out)
 			op, _ := errors.AsType[*net.OpError](err)
@@ -116,10 +119,19 @@ func (c *Client) Do(ctx context.Context, method, path string, in, out any) (err 
 			}
 		}
 
-		if time.Now().After(end) || !sleep.For(ctx, retryPause) {
+		limit, pause := c.retriesAfter(err)
+		if time.Since(began) > limit || !sleep.For(ctx, pause) {
 			return err
 		}
 	}
+}
+
+// retriesAfter says for how long a request is repeated after a failure, and with which pause.
+func (c *Client) retriesAfter(err error) (limit, pause time.Duration) {
+	if c.ThrottledFor > 0 && schema.CodeOf(err).Status() == http.StatusTooManyRequests {
+		return c.ThrottledFor, time.Second
+	}
+	return retryFor, retryPause
 }
 
 // ErrNoResponse means that a request has got no HTTP response.
@@ -151,6 +163,8 @@ func (c *Client) send(ctx context.Context, method, base, path string, body []byt
 		return nil
 	case json.Unmarshal(body, refusal) == nil && refusal.Code != 0:
 		return refusal
+	case response.StatusCode == http.StatusTooManyRequests: // A proxy's limit has no error code of the registry.
+		return schema.Errorf(http.StatusTooManyRequests, "%s limits the rate of requests: %.100q", base, body)
 	}
 	return fmt.Errorf("expected a schema registry at %s (%s names another address), found the response %s: %.100q", base, c.flag, response.Status, body)
 }
