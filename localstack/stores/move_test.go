@@ -4,7 +4,9 @@ package stores
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -47,11 +49,17 @@ func TestMoveAndGetBack(t *testing.T) {
 
 	// The bucket is lost, and a directory is all that is left.
 	run(t, "store", "copy", "--from", s.readSecond, "--to", "file://"+filepath.Join(o.dir, "events"))
+	s.second.mc(t, "rm", "--recursive", "--force", "store/"+bucket)
+	must(t, c.publish("beyond the copy"))
+	if saved := o.saveBeyondCopy(); !strings.Contains(saved, "beyond the copy") || strings.Contains(saved, "the move") {
+		t.Errorf("expected only the records beyond the copy, found\n%s", saved)
+	}
+
 	c.stop()
 	c.emptyDataDirectories()
 	s.first.mc(t, "rm", "--recursive", "--force", "store/"+s.firstBucket)
 
-	o.do("file:///backup/events", s.writeFirst, o.dir)
+	o.do("store copy --from file:///backup/events", s.writeFirst, o.dir)
 	c.set("store.url", s.writeFirst)
 	run(t, "promote", "--config", filepath.Join(c.dir(0), "broker.yaml"))
 	c.start()
@@ -59,6 +67,23 @@ func TestMoveAndGetBack(t *testing.T) {
 	if found := c.records(); sortedLines(found) != sortedLines(written) {
 		t.Errorf("the topic from the directory: expected\n%s\nfound\n%s", written, found)
 	}
+}
+
+// endOfCopy finds a partition and its end in the table of a promotion.
+var endOfCopy = regexp.MustCompile(`(?m)^` + topic + ` +(\d+) .*skipping from (\d+)`)
+
+// saveBeyondCopy takes the page's first two steps for a lost bucket, and returns what they print of the records.
+func (o *operator) saveBeyondCopy() (saved string) {
+	ends := endOfCopy.FindAllStringSubmatch(o.do("--dry-run", "", o.dir), -1)
+	page := o.command("consume flights", "", o.dir)
+
+	for _, end := range ends {
+		cmd := exec.CommandContext(within(o.T), page.Path, page.Args[1:]...)
+		cmd.Dir = page.Dir
+		cmd.Env = slices.Concat(page.Env, []string{"PARTITION=" + end[1], "END=" + end[2]})
+		saved += o.execute(cmd)
+	}
+	return saved
 }
 
 // move takes the page's steps 1 to 5.
