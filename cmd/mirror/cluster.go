@@ -91,10 +91,9 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 	fetch.MarkProbe(req)
 	req.MaxBytes = fetchBytes
 	byNumber := map[int32][]*read{}
-	listed := map[string]int{}
-	for _, r := range reads {
-		if _, ok := listed[r.topic]; !ok {
-			listed[r.topic] = len(req.Topics)
+	for i, r := range reads {
+		// The first partitions get the bytes, so a topic comes again rather than pull its later ones ahead.
+		if i == 0 || r.topic != reads[i-1].topic {
 			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: r.topic, TopicID: r.id})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
@@ -102,7 +101,7 @@ func (c *cluster) fetchAt(ctx context.Context, isolation int8, reads []*read) {
 		if r.firstOnly {
 			p.PartitionMaxBytes = 1
 		}
-		t := &req.Topics[listed[r.topic]]
+		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
 		if r.offset < r.end { // they may have to come from an object store
 			req.MinBytes, req.MaxWaitMillis = 1, 500

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -68,7 +69,24 @@ func TestTheLastBatchesOfManyCopiesAreReadTogether(t *testing.T) {
 	}
 }
 
-// A fetch goes topic by topic, so an idle partition in front would take its busy neighbours there too.
+func TestAFetchKeepsTheOrderOfItsPartitionsAcrossTopics(t *testing.T) {
+	asked := make(chan string, 3)
+	source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+		for _, topic := range req.(*kmsg.FetchRequest).Topics {
+			for _, p := range topic.Partitions {
+				asked <- fmt.Sprint(topic.Topic, p.Partition)
+			}
+		}
+		return &kmsg.FetchResponse{}
+	})
+
+	source.fetch(t.Context(), &read{log: &log{topic: "a"}}, &read{log: &log{topic: "b"}}, &read{log: &log{topic: "a", partition: 1}})
+
+	if order := []string{<-asked, <-asked, <-asked}; !slices.Equal(order, []string{"a0", "b0", "a1"}) {
+		t.Errorf("expected the order of the reads, found %v", order)
+	}
+}
+
 func TestPartitionsThatWerePassedOverComeFirstAndKeepTheirOrder(t *testing.T) {
 	source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
 		asked := req.(*kmsg.FetchRequest).Topics[0]

@@ -21,9 +21,16 @@ type deletedKeys struct {
 	unexplained map[keyDigest][]int64
 	// open has what each producer's transaction has written that concerns them.
 	open map[int64][]keyRecord
+	// tombstones, unless nil, has the offsets of those that the other log lacks. They need an explanation too then.
+	tombstones map[int64]bool
 }
 
 type keyDigest [sha256.Size / 2]byte
+
+func digestOf(key []byte) keyDigest {
+	digest := sha256.Sum256(key)
+	return keyDigest(digest[:])
+}
 
 type keyRecord struct {
 	key    keyDigest
@@ -43,7 +50,7 @@ func (d *deletedKeys) add(b, inSource batch.Batch) error {
 		return nil
 	}
 
-	whole := inSource != nil && inSource.Count() == b.Count()
+	whole := inSource != nil && inSource.Count() == b.Count() && inSource.CRC() == b.CRC()
 	if whole && len(d.unexplained) == 0 {
 		return nil
 	}
@@ -60,11 +67,13 @@ func (d *deletedKeys) add(b, inSource batch.Batch) error {
 	}
 
 	return batch.Iterate(b, func(r batch.Record) bool {
-		digest := sha256.Sum256(r.Key)
-		record := keyRecord{keyDigest(digest[:]), b.BaseOffset() + int64(r.OffsetDelta)}
+		record := keyRecord{digestOf(r.Key), b.BaseOffset() + int64(r.OffsetDelta)}
 
-		if !whole && !kept[record.offset] && r.Key != nil && r.Value != nil {
+		if !whole && !kept[record.offset] && r.Key != nil && (r.Value != nil || d.tombstones != nil) {
 			d.unexplained[record.key] = append(d.unexplained[record.key], record.offset)
+			if r.Value == nil {
+				d.tombstones[record.offset] = true
+			}
 		}
 
 		switch {

@@ -78,7 +78,7 @@ func TestDifferencesAreFound(t *testing.T) {
 	}{
 		"copy":          {whole, batchAt(5, 1, "a", "b"), true, true},
 		"cleaned since": {cleaned, whole, false, true},
-		"record lost":   {whole, cleaned, false, false},
+		"cleaned here":  {whole, cleaned, false, true}, // The rest of the log must explain that.
 		"value":         {whole, batchAt(5, 1, "a", "c"), false, false},
 		"offset":        {whole, batchAt(6, 1, "a", "b"), false, false},
 		"epoch":         {whole, batchAt(5, 2, "a", "b"), false, false},

@@ -58,6 +58,6 @@ func (m *mirror) warnOfExpired(pairs []*pair) {
 	}
 
 	first := overtaken[0]
-	m.say.once("warning: the source has deleted records of %s before they were copied, as in %v from offset %d on. A group that already reads in the target misses them",
+	m.say.once("warning: the source has deleted records of %s before they were copied, as in %v from offset %d on. A group that already reads in the target may miss them",
 		count(len(overtaken), "partition"), first, first.to.end)
 }

@@ -62,11 +62,12 @@ func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
 
 // compare reads a partition from both clusters, as far as it has been copied. Of a
 // compacted one the target may have more: what the source has cleaned away since, but for deleted keys.
+// So may the source, if another of its replicas leads now.
 func (m *mirror) compare(ctx context.Context, p *pair) error {
 	start := max(p.from.start, p.to.start)
 	source := cursor{m.source, read{log: &p.from, offset: start}, p.to.end}
 	target := cursor{m.target, read{log: &p.to, offset: start}, p.to.end}
-	deleted := newDeletedKeys()
+	deleted, extra := newDeletedKeys(), newUncleaned()
 
 	// The epochs of the copy's last two batches.
 	var before, latest int32 = -1, -1
@@ -78,12 +79,13 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 		return b.Count() > 0
 	}
 
-	for {
-		theirs, err := source.next(ctx)
-		if err != nil {
-			return fmt.Errorf("reading the source: %w", err)
+	ours, err := target.find(ctx, hasRecords)
+	for err == nil {
+		theirs, failed := source.next(ctx)
+		if failed != nil {
+			return fmt.Errorf("reading the source: %w", failed)
 		}
-		ours, err := target.find(ctx, hasRecords)
+
 		for ; ours != nil && (theirs == nil || ours.LastOffset() < theirs.BaseOffset()); ours, err = target.find(ctx, hasRecords) {
 			if !p.compacted {
 				return stuck(fmt.Sprintf("only the target has records at offset %d: %s", ours.BaseOffset(), startAnew))
@@ -92,24 +94,35 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 				return err
 			}
 		}
+
+		var differs error
 		switch {
 		case err != nil:
-			return fmt.Errorf("reading the target: %w", err)
 		case theirs == nil:
-			return deleted.check(ctx, &target, &source)
+			if err := deleted.check(ctx, &target, &source); err != nil {
+				return err
+			}
+			return extra.check(ctx, &cursor{m.source, read{log: &p.from, offset: p.to.end}, p.to.end}, &cursor{m.target, read{log: &p.to, offset: start}, p.to.end})
+		case p.compacted && (ours == nil || theirs.LastOffset() < ours.BaseOffset()):
+			differs = extra.add(theirs, nil)
 		case ours == nil || !sameBatch(raised(theirs, before), ours, p.compacted):
-			return stuck(fmt.Sprintf("the batch at offset %d differs: %s", theirs.BaseOffset(), startAnew))
+			differs = differsAt(theirs.BaseOffset())
+		default:
+			differs = errors.Join(deleted.add(ours, theirs), extra.add(theirs, ours))
+			ours, err = target.find(ctx, hasRecords)
 		}
-		if err := deleted.add(ours, theirs); err != nil {
-			return err
+		if differs != nil {
+			return differs
 		}
+
 		if wait := m.meter.compare(len(theirs)); wait > 0 {
 			sleep.For(ctx, wait)
 		}
 	}
+	return fmt.Errorf("reading the target: %w", err)
 }
 
-// sameBatch tells whether ours is a copy of theirs, or of what that was before compaction.
+// sameBatch tells whether ours is a copy of theirs. If it is compacted, each may lack records that the other has.
 func sameBatch(theirs, ours batch.Batch, compacted bool) bool {
 	if theirs.LeaderEpoch() < 0 { // see follow
 		theirs.Stamp(theirs.BaseOffset(), ours.LeaderEpoch())
@@ -117,16 +130,24 @@ func sameBatch(theirs, ours batch.Batch, compacted bool) bool {
 	if same := bytes.Equal(theirs, ours); same || !compacted {
 		return same
 	}
-	digest := func(b batch.Batch, r batch.Record) [sha256.Size]byte {
-		return sha256.Sum256(fmt.Appendf(nil, "%d %d %d %d %x %t %x %x",
-			b.BaseOffset()+int64(r.OffsetDelta), b.LeaderEpoch(), b.ProducerID(), r.Timestamp, r.Key, r.Value == nil, r.Value, r.Headers))
+	if theirs.BaseOffset() != ours.BaseOffset() || theirs.LeaderEpoch() != ours.LeaderEpoch() || theirs.ProducerID() != ours.ProducerID() {
+		return false
 	}
-	have, all := map[[sha256.Size]byte]bool{}, true
+
+	digest := func(r batch.Record) [sha256.Size]byte {
+		return sha256.Sum256(fmt.Appendf(nil, "%d %x %t %x %x", r.Timestamp, r.Key, r.Value == nil, r.Value, r.Headers))
+	}
+
+	have, agree := map[int32][sha256.Size]byte{}, true
 	err := errors.Join(
-		batch.Iterate(ours, func(r batch.Record) bool { have[digest(ours, r)] = true; return true }),
-		batch.Iterate(theirs, func(r batch.Record) bool { all = have[digest(theirs, r)]; return all }),
+		batch.Iterate(ours, func(r batch.Record) bool { have[r.OffsetDelta] = digest(r); return true }),
+		batch.Iterate(theirs, func(r batch.Record) bool {
+			here, both := have[r.OffsetDelta]
+			agree = !both || here == digest(r)
+			return agree
+		}),
 	)
-	return all && err == nil
+	return agree && err == nil
 }
 
 // verify compares all that is mirrored, and changes nothing.

@@ -1,0 +1,100 @@
+package mirror
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/wal/batch"
+)
+
+// endingAt returns a cluster whose only partition has these batches, and ends at an offset.
+func endingAt(t *testing.T, id string, end int64, batches ...batch.Batch) *cluster {
+	return faked(t, id, kmsg.Fetch, func(r kmsg.Request) kmsg.Response {
+		req := r.(*kmsg.FetchRequest)
+
+		var rest batch.Batch
+		for _, b := range batches {
+			if b.LastOffset() >= req.Topics[0].Partitions[0].FetchOffset {
+				rest = append(rest, b...)
+			}
+		}
+
+		resp := responseWith(req, rest)
+		resp.Topics[0].Partitions[0].HighWatermark = end
+		return resp
+	})
+}
+
+func compareCompacted(t *testing.T, end int64, theirs, ours []batch.Batch) error {
+	m := &mirror{source: endingAt(t, "source", end, theirs...), target: endingAt(t, "target", end, ours...)}
+	p := pairOf(t, m, end, end)
+	p.compacted = true
+	return m.compare(t.Context(), p)
+}
+
+// In these logs, "+" marks what only the source has, and "-" what only the target has.
+func TestAnotherReplicaMayHaveWhatCompactionExplains(t *testing.T) {
+	for log, equal := range map[string]bool{
+		"a=1":                   true,
+		"+a=1 a=2":              true,
+		"+a=1 +a=2 a=3":         true,
+		"+a=1 a=":               true,
+		"+a=1 +a=":              true,
+		"+a=1 -b=1 a=2 b=2":     true,
+		"+Ta=1 +abort":          true,
+		"+Ta=1 +commit a=2":     true,
+		"+a=1":                  false,
+		"+a=1 b=1":              false,
+		"a=1 +a=2":              false,
+		"a=1 +a=":               false,
+		"+a= +a=1":              false,
+		"+a=1 Ta=2 abort":       false,
+		"+Ta=1 commit":          false,
+		"Ta=1 +abort":           false,
+		"Ta=1 commit Tb=1 +a=2": false,
+	} {
+		var theirs, ours []batch.Batch
+		steps := strings.Fields(log + " z=1")
+		for offset, step := range steps {
+			b := keyed(int64(offset), strings.TrimLeft(step, "+-"))
+			if step[0] != '-' {
+				theirs = append(theirs, b)
+			}
+			if step[0] != '+' {
+				ours = append(ours, b)
+			}
+		}
+
+		if err := compareCompacted(t, int64(len(steps)), theirs, ours); (err == nil) != equal || err != nil && !lasts(err) {
+			t.Errorf("%s: expected them to be equal: %v, found %v", log, equal, err)
+		}
+	}
+}
+
+func TestEachReplicaMayHaveCleanedAnotherRecordOfABatch(t *testing.T) {
+	build := func(value string, kept int32) batch.Batch {
+		whole := batch.NewBuilder(batch.BuilderOptions{}).Add(1, []byte("a"), []byte("1")).Add(1, []byte("b"), []byte("1")).Add(1, []byte("c"), []byte(value)).Build()
+		b, err := batch.Retain(whole, 5000, func(r batch.Record) bool { return r.OffsetDelta == kept || r.OffsetDelta == 2 })
+		must(t, err)
+		return b
+	}
+
+	for name, c := range map[string]struct {
+		ourValue string
+		later    [2]string
+		equal    bool
+	}{
+		"both are replaced":    {"1", [2]string{"a=2", "b=2"}, true},
+		"the source's is not":  {"1", [2]string{"z=2", "b=2"}, false},
+		"the target's is not":  {"1", [2]string{"a=2", "z=2"}, false},
+		"a shared one differs": {"x", [2]string{"a=2", "b=2"}, false},
+	} {
+		first, second := keyed(3, c.later[0]), keyed(4, c.later[1])
+		err := compareCompacted(t, 5, []batch.Batch{build("1", 0), first, second}, []batch.Batch{build(c.ourValue, 1), first, second})
+		if (err == nil) != c.equal {
+			t.Errorf("%s: expected them to be equal: %v, found %v", name, c.equal, err)
+		}
+	}
+}
