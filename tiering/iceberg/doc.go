@@ -32,4 +32,5 @@
 // their data files. So the two always change together. There are no equality deletes, which few engines apply.
 //
 // The table's property "thermocline.columns" is the JSON of a mapping: which fields of records fill which column.
+// "thermocline.columns.later" repeats the part of it that a copier of 0.3.0 drops.
 package iceberg

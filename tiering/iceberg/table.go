@@ -78,6 +78,10 @@ func ParseTable(data []byte) (*Table, error) {
 			return nil, fmt.Errorf("the property %s: %w", mappingProperty, err)
 		}
 	}
+	if err := t.readLater(m); err != nil {
+		return nil, err
+	}
+
 	for i := range t.Schemas {
 		t.Schemas[i].mapping = m
 	}
@@ -280,6 +284,9 @@ func (t *Table) Encode() ([]byte, error) {
 		return nil, err
 	}
 	t.Properties[mappingProperty] = string(mapping)
+	if err := t.writeLater(); err != nil {
+		return nil, err
+	}
 
 	type object = map[string]any
 	file := struct {
