@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"time"
 
 	"thermocline/cmd/observe"
@@ -21,6 +22,7 @@ func (b *Broker) startReader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	owner := b.view.Cluster().Info.Owner
 	raiseFence(b)
 	if err := b.checkStore(ctx, clusterID); err != nil {
 		return err
@@ -49,8 +51,21 @@ func (b *Broker) startReader(ctx context.Context) error {
 		}
 	})
 	b.work.Go(b.watchParts)
+	b.work.Go(func() { endWithCluster(b, owner) })
 	b.work.Go(func() { observe.LogChanges(b.ctx, b.id, b.view, b.replicas, b.log) })
 	return b.serveKafka(ctx)
+}
+
+// endWithCluster ends a reader once its etcd has a restored or promoted cluster. It has no data directory that would
+// tell it so, and would go on with the former cluster's fence and schemas.
+func endWithCluster(b *Broker, owner string) {
+	err := b.view.WaitFor(b.ctx, func() bool {
+		now := b.view.Cluster().Info
+		return now.ID != "" && now.Owner != owner
+	})
+	if err == nil {
+		b.fail(errors.New("the cluster was restored or promoted since this reader started: start it again"))
+	}
 }
 
 // newReplica names this process among the peers; no log goes with it.
