@@ -424,7 +424,7 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 	if err == nil {
 		within, cancel := context.WithTimeout(ctx, 2*oldStoreWithin) // A final one takes two PUTs.
 		defer cancel()
-		err = h.WriteOver(within, p.Old, p.cluster, p.owner)
+		err = p.writeIntoOld(within, h)
 	}
 	if err == nil {
 		within, cancel := context.WithTimeout(ctx, catchUpWithin)
@@ -436,6 +436,22 @@ func (p *Promotion) tell(ctx context.Context, h *storecopy.Handover) error {
 	if err != nil {
 		p.Say("the old site is not told through its own store: %v", err)
 	}
+	return nil
+}
+
+// writeIntoOld accepts keys that may only read if the old brokers have passed the handover on. Each run has a higher Beyond to write.
+func (p *Promotion) writeIntoOld(ctx context.Context, h *storecopy.Handover) error {
+	err := h.WriteOver(ctx, p.Old, p.cluster, p.owner)
+	if !errors.Is(err, object.ErrDenied) || !h.Final() {
+		return err
+	}
+
+	there, _ := storecopy.ReadHandover(ctx, p.Old, p.cluster, p.owner) // The denial is the error to report.
+	if !there.Final() || there.Token != h.Token {
+		return err
+	}
+
+	p.Say("the old store has the fence already. These keys may not add how far the promoted site's offsets have gone since")
 	return nil
 }
 

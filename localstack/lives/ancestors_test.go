@@ -191,6 +191,40 @@ func TestAnEmptyOldStoreDoesNotShowThatNoPromotionHasBegun(t *testing.T) {
 	})
 }
 
+// The old brokers pass the handover on, so the second site needs no keys that may write there.
+func TestKeysThatMayOnlyReadSeeThatTheOldSiteIsFenced(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteUnheard()
+
+		readOnly := faulty.New(s.bucket.Store, 1)
+		readOnly.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpPut {
+				return object.NewError("put", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+		isFenced := func() bool {
+			p := s.open(s.to.Store, readOnly)
+			s.must(p.Fence(s.ctx))
+			return p.OldFenced
+		}
+		if isFenced() {
+			s.failf("expected a store without the handover not to count as fenced")
+		}
+
+		s.must(s.open(s.to.Store, s.bucket.Store).Fence(s.ctx))
+		skipping := restore.Options{Store: s.to.Store}
+		plan := s.plan(s.to.Store)
+		_, err := plan.SkipOffsets(s.ctx, skipping, largeSkip)
+		s.must(err)
+		s.must(plan.Carry(s.ctx, skipping, 0))
+
+		if !isFenced() {
+			s.failf("expected the fence to count although the promoted site's offsets have gone further")
+		}
+	})
+}
+
 func TestAPromotionAllowsForOneThatTheOldStoreTellsOf(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.stop()
