@@ -1,12 +1,15 @@
 package ingest
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/internal/backend"
 	"thermocline/ingest/wire"
+	"thermocline/wal/sleep"
 )
 
 // mustRebootstrap tells that a Metadata response should send its client back to the bootstrap name (KIP-1102).
@@ -17,7 +20,19 @@ func mustRebootstrap(s *backend.Partitions, r *wire.Request, resp *kmsg.Metadata
 	if backend.Closed(s) == nil || !backend.IsLibrdkafka(r.Software()) {
 		return false
 	}
-	return slices.ContainsFunc(resp.Topics, lacksALeader)
+	return s.Stopping.Load() || slices.ContainsFunc(resp.Topics, lacksALeader)
+}
+
+// goodResponsesSettle is ample for a client to take in a response that is on its way.
+const goodResponsesSettle = 500 * time.Millisecond
+
+// AnnounceStop comes before a broker stops. On a site that takes no writes it returns after a moment, in which
+// librdkafka gets no good response any more. The last broker there leads all partitions until it hangs up.
+func (s *Server) AnnounceStop(ctx context.Context) {
+	s.partitions.Stopping.Store(true)
+	if backend.Closed(s.partitions.Partitions) != nil {
+		sleep.For(ctx, goodResponsesSettle)
+	}
 }
 
 func lacksALeader(t kmsg.MetadataResponseTopic) bool {

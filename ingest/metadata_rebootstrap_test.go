@@ -12,14 +12,16 @@ func TestAReplacedSiteWithoutLeadersSendsLibrdkafkaToItsBootstrapName(t *testing
 	const librdkafka = "confluent-kafka-python"
 
 	for name, c := range map[string]struct {
-		software          string
-		replaced, leaders bool
-		want              error
+		software                    string
+		replaced, leaders, stopping bool
+		want                        error
 	}{
-		"librdkafka":      {software: librdkafka, replaced: true, want: kerr.RebootstrapRequired},
-		"another library": {software: "kgo", replaced: true},
-		"with leaders":    {software: librdkafka, replaced: true, leaders: true},
-		"not replaced":    {software: librdkafka},
+		"librdkafka":        {software: librdkafka, replaced: true, want: kerr.RebootstrapRequired},
+		"another library":   {software: "kgo", replaced: true},
+		"with leaders":      {software: librdkafka, replaced: true, leaders: true},
+		"stopping":          {software: librdkafka, replaced: true, leaders: true, stopping: true, want: kerr.RebootstrapRequired},
+		"a rolling restart": {software: librdkafka, leaders: true, stopping: true},
+		"not replaced":      {software: librdkafka},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster := newFakeCluster(1, "a")
@@ -35,6 +37,10 @@ func TestAReplacedSiteWithoutLeadersSendsLibrdkafkaToItsBootstrapName(t *testing
 				cluster.Mu.Lock()
 				clear(cluster.Leaders)
 				cluster.Mu.Unlock()
+			}
+
+			if c.stopping {
+				s.AnnounceStop(t.Context())
 			}
 
 			w := dial(t, s.addr)

@@ -417,6 +417,9 @@ func (b *Broker) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
 	var errs []error
+	if b.server != nil {
+		b.server.AnnounceStop(ctx)
+	}
 	if b.registration != nil {
 		errs = append(errs, b.deregister(ctx))
 	}

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -25,6 +26,8 @@ type Partitions struct {
 	Offsets *offsetlog.Log
 	// WhyClosed is what Closed calls; it may be nil.
 	WhyClosed func() error
+	// Stopping is set shortly before the broker hangs up on its clients.
+	Stopping atomic.Bool
 
 	traffic traffic
 }
