@@ -162,6 +162,7 @@ func (o *options) run(ctx context.Context, in io.Reader, out io.Writer) error {
 		from.ThrottledFor = 2 * time.Minute // Limits on requests usually count by the minute.
 		m.schemas = newSchemas(from, to, o.subjects, &m.say, o.verify)
 
+		m.schemas.isApicurio = strings.Contains(o.fromRegistry.URLs, "/apis/ccompat/")
 		m.schemas.flags = o.toFlags
 		if o.registry.URLs != "" {
 			m.schemas.flags += " --registry=" + shellWord(o.registry.URLs)

@@ -84,6 +84,12 @@ func (s *schemas) sourceSettings(ctx context.Context, subject string, registry s
 		s.tell("not copied, since this registry lacks them: the settings %s of %s", strings.Join(further, ", "), describeSubject(subject))
 	}
 
+	if s.isApicurio && subject != "" && config.level == "NONE" && registry.level != "NONE" {
+		s.tell("Apicurio shows the level NONE for each subject without a rule of its own, so such subjects get the registry's level here. " +
+			"If one is to have NONE, set that after the cut-over")
+		config = subjectConfig{}
+	}
+
 	own := subjectSettings{subjectConfig: config}
 	if registry.modesHidden {
 		return own, nil

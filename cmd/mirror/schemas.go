@@ -31,6 +31,8 @@ type schemas struct {
 	say            *voice
 	// dryRun reports what is missing, and changes nothing.
 	dryRun bool
+	// isApicurio tells that the source's URL has the path of that registry's compatible API.
+	isApicurio bool
 
 	importing bool
 	// copied has the versions that the target is known to have.
@@ -128,6 +130,9 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 
 	var list troubles
 	list.addAll(s.unfit...)
+	if !follow {
+		list.add(s.checkUnlisted(ctx), "the list of subjects")
+	}
 	s.checkPurged(ctx, &list, versions, liveHere)
 	for _, v := range order {
 		list.add(judged(s.copyVersion(ctx, v, versions, 0)), "version %d of subject %s", v.Version, v.Subject)

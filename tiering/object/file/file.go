@@ -263,7 +263,12 @@ func (s *Store) publish(temp, name string, ifAbsent bool) error {
 	if ifAbsent {
 		give = os.Link
 	}
-	if err := give(temp, name); err != nil {
+
+	err := give(temp, name)
+	if ifAbsent && (errors.Is(err, syscall.EPERM) || errors.Is(err, errors.ErrUnsupported)) {
+		return fmt.Errorf("%w. The directory needs a file system with hard links, which exFAT and many FUSE mounts lack", err)
+	}
+	if err != nil {
 		return err
 	}
 	return s.syncFolder(folder)

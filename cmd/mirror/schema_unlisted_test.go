@@ -1,0 +1,38 @@
+package mirror
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestASubjectThatTheSourceDoesNotListIsFoundByItsID(t *testing.T) {
+	for listed, hidden := range map[string]string{`["a"]`: "b", `["b"]`: "a"} {
+		m := newMigration(t, map[string]string{"/subjects": listed})
+		m.source.expect("POST /subjects/a/versions "+intSchema, "")
+		m.source.expect("POST /subjects/b/versions "+longSchema, "")
+
+		m.expect(m.start(false), `has more, such as "`+hidden+`"`)
+		m.expect(m.start(true), `has more, such as "`+hidden+`"`)
+
+		must(t, m.subjects.exclude.Set(hidden))
+		m.expect(m.start(true), "")
+	}
+}
+
+// Apicurio says NONE for a subject without a rule, and applies the global one.
+func TestApicuriosLevelNoneIsNotCopied(t *testing.T) {
+	for _, isApicurio := range []bool{true, false} {
+		m := newMigration(t, map[string]string{"/config/a": `{"compatibilityLevel":"NONE"}`})
+		m.source.expect("POST /subjects/a/versions "+intSchema, "")
+
+		s := m.start(false)
+		s.isApicurio = isApicurio
+		m.expect(s, "")
+
+		want := map[bool]string{true: "BACKWARD", false: "NONE"}[isApicurio]
+		m.target.expect("GET /config/a?defaultToGlobal=true", want)
+		if strings.Contains(m.said.String(), "Apicurio") != isApicurio {
+			t.Errorf("expected a note only for Apicurio, found %q", &m.said)
+		}
+	}
+}
