@@ -252,31 +252,47 @@ func Damaged(err error) bool {
 
 // eachTable calls fn with the prefix of each table in the store, its topic's id, and its first object.
 func (b Bucket) eachTable(ctx context.Context, fn func(prefix string, id metadata.TopicID, first object.Info) error) error {
+	// A store sends so many keys for one request. They may be of a hundred small tables, or a part of one large one.
+	const pageKeys = 1000
+
 	for after := ""; ; {
-		var first object.Info
+		var page []object.Info
 		err := b.Store.List(ctx, b.root(), after, func(i object.Info) bool {
-			first = i
-			return false
+			page = append(page, i)
+			return len(page) < pageKeys
 		})
-		if err != nil || first.Key == "" {
+		if err != nil || len(page) == 0 {
 			return err
 		}
-		after = first.Key
 
-		// A key of ours goes on with <topic>/<topic id>/<name>.
-		parts := strings.SplitN(strings.TrimPrefix(first.Key, b.root()), "/", 3)
-		id, err := hex.DecodeString(parts[min(1, len(parts)-1)])
-		if len(parts) < 3 || err != nil || len(id) != len(metadata.TopicID{}) {
-			continue // It is not ours.
-		}
+		for _, first := range page {
+			if first.Key <= after {
+				continue
+			}
+			after = first.Key
 
-		// No name sorts after "~", so the next listing begins with the next table.
-		prefix := strings.TrimSuffix(first.Key, parts[2])
-		after = max(after, prefix+"~")
-		if err := fn(prefix, metadata.TopicID(id), first); err != nil {
-			return err
+			prefix, id, ours := b.tableOf(first.Key)
+			if !ours {
+				continue
+			}
+
+			// No name sorts after "~", so the next key that counts is of the next table.
+			after = max(after, prefix+"~")
+			if err := fn(prefix, id, first); err != nil {
+				return err
+			}
 		}
 	}
+}
+
+// tableOf finds the table of a key, which goes on with <topic>/<topic id>/<name>.
+func (b Bucket) tableOf(key string) (prefix string, _ metadata.TopicID, ours bool) {
+	parts := strings.SplitN(strings.TrimPrefix(key, b.root()), "/", 3)
+	id, err := hex.DecodeString(parts[min(1, len(parts)-1)])
+	if len(parts) < 3 || err != nil || len(id) != len(metadata.TopicID{}) {
+		return "", metadata.TopicID{}, false
+	}
+	return strings.TrimSuffix(key, parts[2]), metadata.TopicID(id), true
 }
 
 // SweepBackups deletes what a restore to a time, in Unix milliseconds, or to a later one does not need.
