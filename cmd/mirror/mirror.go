@@ -114,8 +114,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 		s.add(m.followQuotas(ctx, false), "quotas")
 	}
 	if m.schemas != nil && len(s.mirrors)+len(s.missing) > 0 { // after the survey: its records need no later schema
-		m.schemas.noteOpenTopics(s)
-		s.add(m.schemas.copy(ctx, follow), "schemas")
+		s.add(m.copySchemas(ctx, s, follow), "schemas")
 	} else if m.schemas != nil && !m.schemas.importing && len(s.first()) == 0 {
 		m.say.once("warning: this run copies no schemas, since every chosen topic has been cut over. If some are missing here, create a topic in the source, and move it with --from-registry")
 	}

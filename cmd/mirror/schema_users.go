@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -11,18 +12,33 @@ import (
 
 // This file has what the applications that use a subject need of its copy.
 
-// noteOpenTopics takes in which of the target's topics are no mirrors. s may be nil.
-func (s *schemas) noteOpenTopics(found *survey) {
-	if s == nil {
-		return
+// copySchemas is schemas.copy with what a survey has found of the target's topics.
+func (m *mirror) copySchemas(ctx context.Context, found *survey, follow bool) error {
+	if !m.schemas.isDue(follow) {
+		return nil
 	}
 
+	// The survey has not read the settings of those that it leaves out.
+	moved, err := m.target.movedAmong(ctx, names(found.leftOut))
+	if err != nil {
+		return err
+	}
+
+	m.schemas.noteOpenTopics(found, moved)
+	return m.schemas.copy(ctx, follow)
+}
+
+// noteOpenTopics takes in which of the target's topics are no mirrors. moved are such among those that are left out.
+func (s *schemas) noteOpenTopics(found *survey, moved []string) {
 	s.open = map[string]bool{}
 	for _, name := range found.inTarget {
 		s.open[name] = true
 	}
 	for _, t := range slices.Concat(found.mirrors, found.leftOut) {
 		delete(s.open, t.name)
+	}
+	for _, name := range moved {
+		s.open[name] = true
 	}
 }
 
@@ -46,10 +62,14 @@ func (s *schemas) warnOfClosedSubjects(from, to map[rule]bool) {
 	}
 
 	closed := slices.DeleteFunc(slices.Sorted(maps.Keys(live)), func(subject string) bool {
-		return slices.ContainsFunc(rules, func(r rule) bool { return r.allows() && r.covers(subject) })
+		// One for all topics is mostly a monitor's or the mirror's own, and says nothing of the applications.
+		opens := func(r rule) bool {
+			return r.allowsOn(subject) || r.allows() && r.covers(subject) && r.principal == "User:*"
+		}
+		return slices.ContainsFunc(rules, opens)
 	})
 	if len(closed) > 0 {
-		s.tell("warning: no ACL opens %s, so clients that use them are refused here, unless allow.everyone.if.no.acl.found is set. "+
+		s.tell("warning: no ACL names %s, so clients that use them are refused here, unless they have that right on all topics, or allow.everyone.if.no.acl.found is set. "+
 			"Give them Read or Write on a topic of the subject's name: %.300s", count(len(closed), "subject"), strings.Join(closed, ", "))
 	}
 }

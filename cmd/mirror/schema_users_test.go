@@ -17,7 +17,7 @@ func TestTheSubjectOfATopicThatHasMovedOutlastsItsDeletionInTheSource(t *testing
 	m.source.expect("POST /subjects/mirrored-value/versions "+intSchema, "")
 
 	s := m.start(false)
-	s.noteOpenTopics(&survey{inTarget: []string{"moved", "mirrored"}, mirrors: []*topic{{name: "mirrored"}}})
+	s.noteOpenTopics(&survey{inTarget: []string{"moved", "mirrored"}, mirrors: []*topic{{name: "mirrored"}}}, nil)
 	m.expect(s, "")
 
 	m.source.expect("DELETE /subjects/moved-value", "")
@@ -30,6 +30,26 @@ func TestTheSubjectOfATopicThatHasMovedOutlastsItsDeletionInTheSource(t *testing
 	if said := m.said.String(); !strings.Contains(said, "They stay here") || strings.Contains(said, "schema delete") {
 		t.Errorf("expected a note, and no advice to delete, found %q", said)
 	}
+}
+
+// Each stage names only its own application.
+func TestALaterStageSparesTheSubjectOfATopicThatItLeavesOut(t *testing.T) {
+	t.Parallel()
+	s, registries := newSweep(t, startBroker(t), startBroker(t), "", 0), newMigration(t, nil)
+	subject := "/subjects/" + s.first + "-value"
+	registries.source.expect("POST "+subject+"/versions "+intSchema, "")
+
+	stage := func(topic string) {
+		m := s.mirror(topic)
+		m.schemas = registries.start(false)
+		must(t, cuttingOver{m}.cutOver(s.ctx, 0, nil))
+	}
+
+	stage(s.first)
+	registries.source.expect("DELETE "+subject, "")
+	stage(s.second)
+
+	registries.target.expect("GET "+subject+"/versions", "[1]")
 }
 
 func TestSubjectsThatNoACLOpensAreNamed(t *testing.T) {
@@ -45,8 +65,11 @@ func TestSubjectsThatNoACLOpensAreNamed(t *testing.T) {
 	}
 
 	opens := rule{resource: kmsg.ACLResourceTypeTopic, pattern: kmsg.ACLResourcePatternTypePrefixed, name: "common.", permission: kmsg.ACLPermissionTypeAllow}
-	s.warnOfClosedSubjects(map[rule]bool{opens: true}, nil)
-	if said := m.said.String(); !strings.Contains(said, "no ACL opens 1 subject") || !strings.HasSuffix(said, ": com.shop.Order\n") {
+	monitors := opens
+	monitors.pattern, monitors.name, monitors.principal = kmsg.ACLResourcePatternTypeLiteral, "*", "User:monitor"
+
+	s.warnOfClosedSubjects(map[rule]bool{opens: true, monitors: true}, nil)
+	if said := m.said.String(); !strings.Contains(said, "no ACL names 1 subject") || !strings.HasSuffix(said, ": com.shop.Order\n") {
 		t.Errorf("expected the subject that is named after a record, found %q", said)
 	}
 }

@@ -91,10 +91,12 @@ func judged(err error) error {
 	return err
 }
 
+func (s *schemas) isDue(follow bool) bool { return !follow || !time.Now().Before(s.next) }
+
 // copy brings the target up to the source. With follow, it spends a small share of the time.
 func (s *schemas) copy(ctx context.Context, follow bool) error {
 	began := time.Now()
-	if follow && began.Before(s.next) {
+	if !s.isDue(follow) {
 		return nil
 	}
 

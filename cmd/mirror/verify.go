@@ -242,10 +242,8 @@ func (m *mirror) pending(ctx context.Context, s *survey, groups []group) []error
 		}
 	}
 	if m.schemas != nil {
-		m.schemas.noteOpenTopics(s)
-
 		// No round mends a conflict, so the target is not merely behind then.
-		if err := m.schemas.copy(ctx, false); errors.Is(err, errSchemaMissing) && !lasts(err) {
+		if err := m.copySchemas(ctx, s, false); errors.Is(err, errSchemaMissing) && !lasts(err) {
 			list.add(err, "schemas")
 		} else {
 			s.add(err, "schemas")
