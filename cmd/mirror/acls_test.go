@@ -144,14 +144,20 @@ func TestOnlyACLsAboutAnOpenTopicAreWithheld(t *testing.T) {
 	on := func(name string, pattern kmsg.ACLResourcePatternType, permission kmsg.ACLPermissionType) rule {
 		return rule{resource: kmsg.ACLResourceTypeTopic, name: name, pattern: pattern, permission: permission}
 	}
+	inGroup := func(r rule) rule {
+		r.resource = kmsg.ACLResourceTypeGroup
+		return r
+	}
 	const literal, prefix = kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLResourcePatternTypePrefixed
 	const allow, deny = kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
 
 	for name, copied := range map[string]map[rule]bool{
-		"on each topic":         {on(s.first, literal, allow): false, on(s.first, literal, deny): false, on(s.second, literal, allow): true, on(s.second, literal, deny): true},
-		"on both":               {on("app.", prefix, deny): true, on("*", literal, deny): true},
-		"beside a new prefix":   {on(s.first, literal, deny): true, on("app.", prefix, allow): true},
-		"beside a rule for all": {on(s.first, literal, deny): true, on("*", literal, allow): true},
+		"on each topic":          {on(s.first, literal, allow): false, on(s.first, literal, deny): false, on(s.second, literal, allow): true, on(s.second, literal, deny): true},
+		"on both":                {on("app.", prefix, deny): true, on("*", literal, deny): true},
+		"beside a new prefix":    {on(s.first, literal, deny): true, on("app.", prefix, allow): true},
+		"beside a rule for all":  {on(s.first, literal, deny): true, on("*", literal, allow): true},
+		"beside a narrower one":  {on("app.f", prefix, deny): true, on("app.future", literal, allow): true},
+		"on a group of its name": {inGroup(on(s.first, literal, allow)): true, inGroup(on("app.f", prefix, deny)): true},
 	} {
 		from := map[rule]bool{}
 		for r := range copied {
@@ -165,6 +171,35 @@ func TestOnlyACLsAboutAnOpenTopicAreWithheld(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The prefix is copied for app.orders, and opens app.salaries too.
+func TestAnACLThatDeniesIsCopiedFirstAlsoIfItsTopicIsLeftOut(t *testing.T) {
+	allow := rule{kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypePrefixed, "app.", "User:app", "*", kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow}
+	deny := rule{kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeLiteral, "app.salaries", "User:app", "*", kmsg.ACLOperationRead, kmsg.ACLPermissionTypeDeny}
+
+	m, s := newTestMirror(t, withRules(t, allow, deny), withRules(t), "app.orders", ""), &survey{mirrors: []*topic{{name: "app.orders"}}}
+	m.ACLs = true
+
+	from, to, err := m.rules(t.Context(), s)
+	must(t, err)
+	if due := without(from, to); !slices.Equal(due, []rule{deny, allow}) {
+		t.Errorf("expected the one that denies, and then the one that allows, found %v", due)
+	}
+}
+
+// withRules returns a Kafka that has these ACLs.
+func withRules(t *testing.T, rules ...rule) *cluster {
+	return faked(t, "c", kmsg.DescribeACLs, func(kmsg.Request) kmsg.Response {
+		resp := &kmsg.DescribeACLsResponse{}
+		for _, r := range rules {
+			resp.Resources = append(resp.Resources, kmsg.DescribeACLsResponseResource{
+				ResourceType: r.resource, ResourceName: r.name, ResourcePatternType: r.pattern,
+				ACLs: []kmsg.DescribeACLsResponseResourceACL{{Principal: r.principal, Host: r.host, Operation: r.operation, PermissionType: r.permission}},
+			})
+		}
+		return resp
+	})
 }
 
 func TestATopicWhoseSettingsFailDoesNotPassForOneThatHasNotMoved(t *testing.T) {

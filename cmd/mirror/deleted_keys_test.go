@@ -89,6 +89,18 @@ func TestAKeyThatWasCleanedOutOfABatch(t *testing.T) {
 	}
 }
 
+// Compaction takes an empty key for a key, and drops a record without one.
+func TestAnEmptyKeyCanComeBackAndAnAbsentOneCannot(t *testing.T) {
+	for _, key := range [][]byte{{}, nil} {
+		d := newDeletedKeys()
+		must(t, d.add(batch.NewBuilder(batch.BuilderOptions{}).Add(1, key, []byte("1")).Build(), nil))
+
+		if err, want := d.err(), key != nil; (err != nil) != want {
+			t.Errorf("%#v: expected it to come back: %v, found %v", key, want, err)
+		}
+	}
+}
+
 // withLog is a cluster whose only partition has the steps of keyed.
 func withLog(t *testing.T, steps string, code int16) *cursor {
 	var records []byte

@@ -1,8 +1,15 @@
 package mirror
 
 import (
+	"errors"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+
+	"thermocline/cmd/cli"
+	"thermocline/cmd/registry/client"
 )
 
 func TestASubjectThatTheSourceDoesNotListIsFoundByItsID(t *testing.T) {
@@ -17,6 +24,22 @@ func TestASubjectThatTheSourceDoesNotListIsFoundByItsID(t *testing.T) {
 		must(t, m.subjects.exclude.Set(hidden))
 		m.expect(m.start(true), "")
 	}
+}
+
+func TestASourceThatHangsUpDoesNotPassForOneWithoutFurtherSubjects(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer server.Close()
+
+	// The client's pauses between its attempts take no time here.
+	synctest.Test(t, func(t *testing.T) {
+		source, err := (&client.Address{URLs: server.URL}).Open(&cli.Cluster{})
+		must(t, err)
+		defer source.Close()
+
+		if err := (&schemas{source: source}).checkUnlisted(t.Context()); !errors.Is(err, client.ErrNoResponse) {
+			t.Errorf("expected no response, found %v", err)
+		}
+	})
 }
 
 // Apicurio says NONE for a subject without a rule, and applies the global one.

@@ -32,6 +32,23 @@ func TestTheSubjectOfATopicThatHasMovedOutlastsItsDeletionInTheSource(t *testing
 	}
 }
 
+// A deleted version is imported as one in use, and then deleted.
+func TestAVersionThatWasNeverInUseHereIsCopiedAsDeletedAfterItsTopicHasMoved(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/moved-value/versions "+intSchema, "")
+
+	s := m.start(false)
+	s.noteOpenTopics(&survey{inTarget: []string{"moved"}}, nil)
+	m.expect(s, "")
+
+	m.source.expect("POST /subjects/moved-value/versions "+longSchema, "")
+	m.source.expect("DELETE /subjects/moved-value/versions/2", "")
+	m.expect(s, "")
+
+	m.target.expect("GET /subjects/moved-value/versions", "[1]")
+	m.target.expect("GET /subjects/moved-value/versions?deleted=true", "[1,2]")
+}
+
 // Each stage names only its own application.
 func TestALaterStageSparesTheSubjectOfATopicThatItLeavesOut(t *testing.T) {
 	t.Parallel()

@@ -1,9 +1,12 @@
 package mirror
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/wal/batch"
@@ -96,5 +99,46 @@ func TestEachReplicaMayHaveCleanedAnotherRecordOfABatch(t *testing.T) {
 		if (err == nil) != c.equal {
 			t.Errorf("%s: expected them to be equal: %v, found %v", name, c.equal, err)
 		}
+	}
+}
+
+func TestALaterValueExplainsNoMissingRecordOfATopicThatIsNotCompacted(t *testing.T) {
+	first, second := keyed(0, "a=1"), keyed(1, "a=2")
+	m := &mirror{source: endingAt(t, "source", 2, first, second), target: endingAt(t, "target", 2, second)}
+
+	if err := m.compare(t.Context(), pairOf(t, m, 2, 2)); !errors.Is(err, differsAt(0)) {
+		t.Errorf("expected a difference at offset 0, found %v", err)
+	}
+}
+
+func TestAValueWhoseTombstoneIsMissingIsFoundAnywhereInItsBatch(t *testing.T) {
+	values := batch.NewBuilder(batch.BuilderOptions{}).Add(1, []byte("a"), []byte("1")).Add(1, []byte("b"), []byte("1")).Add(1, []byte("c"), []byte("1")).Build()
+	last := keyed(4, "z=1")
+
+	for _, tombstone := range []string{"a=", "b=", "c="} {
+		err := compareCompacted(t, 5, []batch.Batch{values, keyed(3, tombstone), last}, []batch.Batch{values, last})
+		if !errors.Is(err, differsAt(3)) {
+			t.Errorf("%s: expected a difference at offset 3, found %v", tombstone, err)
+		}
+	}
+}
+
+func TestAnotherProducersMarkerDoesNotStandInForAMissingOne(t *testing.T) {
+	record, others, own, last := keyed(0, "Ta=1"), abortMarker(kadm.DescribedProducer{ProducerID: 8}, 1, 0), keyed(2, "abort"), keyed(3, "z=1")
+
+	err := compareCompacted(t, 4, []batch.Batch{record, others, own, last}, []batch.Batch{record, others, last})
+	if !errors.Is(err, differsAt(2)) {
+		t.Errorf("expected a difference at offset 2, found %v", err)
+	}
+}
+
+// Only the source has a=1, and its leader changes before the rest of its log is read.
+func TestASourceThatCannotBeReadOnExplainsNoMissingValue(t *testing.T) {
+	u := newUncleaned()
+	must(t, u.add(keyed(0, "a=1"), nil))
+
+	err := u.check(t.Context(), withLog(t, "a=1 b=1", kerr.NotLeaderForPartition.Code), withLog(t, "", 0))
+	if !errors.Is(err, kerr.NotLeaderForPartition) || lasts(err) {
+		t.Errorf("expected another attempt, found %v", err)
 	}
 }

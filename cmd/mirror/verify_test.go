@@ -1,6 +1,56 @@
 package mirror
 
-import "testing"
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"thermocline/wal/batch"
+)
+
+func TestEachPartOfACompactedRecordIsCompared(t *testing.T) {
+	build := func(producer, timestamp int64, key string, value []byte, headers ...batch.Header) batch.Batch {
+		return batch.NewBuilder(batch.BuilderOptions{Producer: &batch.Producer{ID: producer}}).Add(timestamp, []byte(key), value, headers...).Build()
+	}
+	theirs := build(7, 1, "a", []byte{})
+
+	for part, ours := range map[string]batch.Batch{
+		"producer":  build(8, 1, "a", []byte{}),
+		"timestamp": build(7, 2, "a", []byte{}),
+		"key":       build(7, 1, "b", []byte{}),
+		"tombstone": build(7, 1, "a", nil),
+		"header":    build(7, 1, "a", []byte{}, batch.Header{Key: []byte("h")}),
+	} {
+		if sameBatch(theirs, ours, true) {
+			t.Errorf("%s: expected a difference", part)
+		}
+	}
+}
+
+func TestAnACLIsPendingUntilTheTargetHasIt(t *testing.T) {
+	for hosts, want := range map[string]int{"10.0.0.1": 1, "10.0.0.1 10.0.0.2": 0} {
+		m, s := newTestMirror(t, withACLsFrom(t, "10.0.0.1", "10.0.0.2"), withACLsFrom(t, strings.Fields(hosts)...), "t", ""), &survey{}
+		m.ACLs = true
+
+		pending := m.pending(t.Context(), s, nil)
+		if len(pending) != want || strings.Count(fmt.Sprint(pending), "from 10.0.0.2") != want || len(s.first()) > 0 {
+			t.Errorf("with %s in the target: expected %d pending, found %v and %v", hosts, want, pending, s.first())
+		}
+	}
+}
+
+func TestTheDeletionOfASchemaIsPendingUntilItIsCopied(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, "")
+	m.expect(m.start(false), "")
+
+	m.source.expect("DELETE /subjects/a", "")
+	m.expect(m.start(true), "the deletion of version 1 of subject a: not copied yet")
+	m.target.expect("GET /subjects", `["a"]`)
+
+	m.expect(m.start(false), "")
+	m.expect(m.start(true), "")
+}
 
 // What is pending gets the heading "the target is behind", which promises that a round mends it.
 func TestOnlyAMissingSchemaIsPending(t *testing.T) {

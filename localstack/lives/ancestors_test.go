@@ -191,20 +191,24 @@ func TestAnEmptyOldStoreDoesNotShowThatNoPromotionHasBegun(t *testing.T) {
 	})
 }
 
+func denyingPuts(store object.Store) object.Store {
+	readOnly := faulty.New(store, 1)
+	readOnly.SetHook(func(op faulty.Op) error {
+		if op.Kind == object.OpPut {
+			return object.NewError("put", op.Key, object.ErrDenied, nil)
+		}
+		return nil
+	})
+	return readOnly
+}
+
 // The old brokers pass the handover on, so the second site needs no keys that may write there.
 func TestKeysThatMayOnlyReadSeeThatTheOldSiteIsFenced(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.promoteUnheard()
 
-		readOnly := faulty.New(s.bucket.Store, 1)
-		readOnly.SetHook(func(op faulty.Op) error {
-			if op.Kind == object.OpPut {
-				return object.NewError("put", op.Key, object.ErrDenied, nil)
-			}
-			return nil
-		})
 		isFenced := func() bool {
-			p := s.open(s.to.Store, readOnly)
+			p := s.open(s.to.Store, denyingPuts(s.bucket.Store))
 			s.must(p.Fence(s.ctx))
 			return p.OldFenced
 		}
@@ -221,6 +225,25 @@ func TestKeysThatMayOnlyReadSeeThatTheOldSiteIsFenced(t *testing.T) {
 
 		if !isFenced() {
 			s.failf("expected the fence to count although the promoted site's offsets have gone further")
+		}
+	})
+}
+
+func TestKeysThatMayOnlyReadDoNotTakeAnotherCopysFenceForTheirOwn(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+
+		other := s.duplicate(s.to)
+		s.promote(other)
+		s.must(s.open(other.Store, s.bucket.Store).Fence(s.ctx))
+
+		s.sleep(time.Second)
+		s.promote(s.to)
+
+		p := s.open(s.to.Store, denyingPuts(s.bucket.Store))
+		if s.must(p.Fence(s.ctx)); p.OldFenced {
+			s.failf("expected the old site not to count as told of this promotion")
 		}
 	})
 }
