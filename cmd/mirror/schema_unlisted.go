@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -25,8 +24,12 @@ func (s *schemas) checkUnlisted(ctx context.Context) error {
 	for _, id := range unseenIDs(s.surveyed) {
 		var places []schema.Place
 		err := s.source.Do(ctx, http.MethodGet, fmt.Sprintf("/schemas/ids/%d/versions", id), nil, &places)
-		if errors.Is(err, client.ErrNoResponse) || ctx.Err() != nil { // A refusal means no such id, or no such route.
+		if mayPass(err) || ctx.Err() != nil {
 			return err
+		}
+		if orNone(err) != nil { // A gateway may block this route for good.
+			s.tell("warning: the source does not say which subjects have an id, so its list of subjects was not checked. Count them yourself: %.200v", err)
+			break
 		}
 
 		for _, at := range places {

@@ -3,6 +3,7 @@ package mirror
 import (
 	"encoding/base64"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -121,6 +122,12 @@ func TestANestedProtobufMessageKeepsItsPosition(t *testing.T) {
 	m := newMigration(t, nil)
 	m.source.expect(fmt.Sprintf(`POST /subjects/given/versions {"schemaType":"PROTOBUF","schema":"%s"}`, descriptor), "")
 	m.source.expect(fmt.Sprintf(`POST /subjects/written/versions {"schemaType":"PROTOBUF","schema":"%s"}`, text), "")
+
+	direct := m.source.Client
+	m.source.Client = m.source.failingFor("format=serialized", `{"error_code":50001,"message":"the backend is down"}`, http.StatusInternalServerError)
+	m.expect(m.start(false), "reading its descriptor")
+
+	m.source.Client = direct
 	m.expect(m.start(false), "")
 	m.expect(m.start(true), "")
 

@@ -369,7 +369,7 @@ func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
 
 	text, err := s.asRegistered(ctx, v)
 	if err != nil {
-		return fmt.Errorf("the source: %w", err)
+		return err
 	}
 
 	v.Text, v.Deleted = text, false
@@ -384,12 +384,16 @@ func (s *schemas) asRegistered(ctx context.Context, v client.Version) (string, e
 	}
 
 	serialized, err := s.source.Get(ctx, versionPath(placeOf(v))+"?deleted=true&format=serialized")
-	if code := schema.CodeOf(err); err != nil && (code == 0 || code.Status() == http.StatusTooManyRequests) {
-		return "", err
+
+	var parsed *schema.Parsed
+	if err == nil {
+		parsed, err = s.target.Parse(ctx, serialized.Schema)
 	}
 
-	// Not every registry has that format, or a descriptor that can be read here. Its text is all that it goes by then.
-	if parsed, err := s.target.Parse(ctx, serialized.Schema); err != nil || parsed.Text() != v.Text {
+	switch {
+	case err != nil && (schema.CodeOf(err) == 0 || mayPass(err)): // An import is for good, so it waits for a response.
+		return "", fmt.Errorf("reading its descriptor: %w", err)
+	case err != nil, parsed.Text() != v.Text: // Not every registry has that format. Its text is all that it goes by then.
 		return v.Text, nil
 	}
 	return serialized.Text, nil

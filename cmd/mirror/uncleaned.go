@@ -29,17 +29,21 @@ func newUncleaned() *uncleaned {
 
 // add takes a batch of the source, and what the target has of it, which may be nil.
 func (u *uncleaned) add(theirs, ours batch.Batch) error {
-	_, ends := theirs.EndsTransaction()
-
-	switch producer := theirs.ProducerID(); {
-	case ends && ours == nil && u.open[producer]: // A cleaner drops a marker only after its records.
+	if ours != nil {
+		u.noteInTarget(ours)
+	} else if _, ends := theirs.EndsTransaction(); ends && u.open[theirs.ProducerID()] { // A cleaner drops a marker only after its records.
 		return differsAt(theirs.BaseOffset())
-	case ends:
-		delete(u.open, producer)
-	case ours != nil && ours.IsTransactional():
-		u.open[producer] = true
 	}
 	return u.keys.add(theirs, ours)
+}
+
+// noteInTarget takes each batch of the target, also one that the source lacks.
+func (u *uncleaned) noteInTarget(ours batch.Batch) {
+	if _, ends := ours.EndsTransaction(); ends {
+		delete(u.open, ours.ProducerID())
+	} else if ours.IsTransactional() {
+		u.open[ours.ProducerID()] = true
+	}
 }
 
 // check fails unless compaction explains them all. source begins where the copy ends, and target where it begins.

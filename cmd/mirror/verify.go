@@ -90,6 +90,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 			if !p.compacted {
 				return stuck(fmt.Sprintf("only the target has records at offset %d: %s", ours.BaseOffset(), startAnew))
 			}
+			extra.noteInTarget(ours)
 			if err := deleted.add(ours, nil); err != nil {
 				return err
 			}
