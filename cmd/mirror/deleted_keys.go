@@ -23,6 +23,8 @@ type deletedKeys struct {
 	open map[int64][]keyRecord
 	// tombstones, unless nil, has the offsets of those that the other log lacks. They need an explanation too then.
 	tombstones map[int64]bool
+	// only, unless nil, has the keys that matter.
+	only map[keyDigest][]int64
 }
 
 type keyDigest [sha256.Size / 2]byte
@@ -68,6 +70,9 @@ func (d *deletedKeys) add(b, inSource batch.Batch) error {
 
 	return batch.Iterate(b, func(r batch.Record) bool {
 		record := keyRecord{digestOf(r.Key), b.BaseOffset() + int64(r.OffsetDelta)}
+		if d.only != nil && d.only[record.key] == nil {
+			return true
+		}
 
 		if !whole && !kept[record.offset] && r.Key != nil && (r.Value != nil || d.tombstones != nil) {
 			d.unexplained[record.key] = append(d.unexplained[record.key], record.offset)

@@ -65,8 +65,10 @@ func TestALaterStageSparesTheSubjectOfATopicThatItLeavesOut(t *testing.T) {
 
 	stage(s.first)
 	registries.source.expect("DELETE "+subject, "")
+	registries.target.expect("PUT /config/"+s.first+`-value {"compatibility":"NONE"}`, "")
 	stage(s.second)
 
+	registries.target.expect("GET /config/"+s.first+"-value", "NONE")
 	registries.target.expect("GET "+subject+"/versions", "[1]")
 }
 

@@ -147,6 +147,9 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	}
 
 	for _, subject := range slices.Sorted(maps.Keys(settings)) { // the registry's come first
+		if subject != "" && s.hasMoved(subject) && len(liveHere[subject]) > 0 { // Its owners set them here now.
+			continue
+		}
 		list.add(judged(s.copySettings(ctx, subject, settings[subject])), "the config or the mode of %s", describeSubject(subject))
 	}
 

@@ -65,27 +65,29 @@ func (u *uncleaned) check(ctx context.Context, source, target *cursor) error {
 }
 
 // checkTombstones reads the target once more, since remembering all of its keys would take too much memory.
+// A value there counts unless it was aborted, or a committed tombstone follows.
 func (u *uncleaned) checkTombstones(ctx context.Context, target *cursor) error {
-	for {
-		b, err := target.find(ctx, func(b batch.Batch) bool { return !b.IsControl() })
-		if b == nil {
-			return err
-		}
+	values := newDeletedKeys()
+	values.only = u.keys.unexplained
 
-		var missing []int64
-		err = batch.Iterate(b, func(r batch.Record) bool {
-			if r.Value != nil {
-				missing = u.keys.unexplained[digestOf(r.Key)]
-			}
-			return missing == nil
-		})
+	for {
+		b, err := target.next(ctx)
 		if err != nil {
 			return err
 		}
-		if missing != nil {
-			return differsAt(missing[len(missing)-1])
+		if b == nil {
+			break
+		}
+
+		if err := values.add(b, nil); err != nil {
+			return err
 		}
 	}
+
+	for key := range values.unexplained {
+		return differsAt(slices.Max(u.keys.unexplained[key]))
+	}
+	return nil
 }
 
 func differsAt(offset int64) error {

@@ -56,6 +56,9 @@ func TestAnotherReplicaMayHaveWhatCompactionExplains(t *testing.T) {
 		"+a=1 Ta=2 abort":              false,
 		"+Ta=1 commit":                 false,
 		"-Ta=1 +abort Tb=1 commit a=2": false,
+		"+a=1 +a= Ta=2 abort":          true,
+		"a=1 a= +a=2 +a=":              true,
+		"a=1 Ta= abort +a=":            false,
 		"Ta=1 +abort":                  false,
 		"Ta=1 commit Tb=1 +a=2":        false,
 	} {
