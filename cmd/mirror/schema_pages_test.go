@@ -7,6 +7,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strconv"
+	"strings"
 	"testing"
 
 	"thermocline/cmd/cli"
@@ -15,12 +16,33 @@ import (
 
 // behindProxy returns the registry as one whose requests all get this parameter.
 func (r testRegistry) behindProxy(parameter, value string) testRegistry {
-	server := httptest.NewServer(&httputil.ReverseProxy{Rewrite: func(request *httputil.ProxyRequest) {
-		query := request.In.URL.Query()
+	return r.behind(func(_ http.ResponseWriter, request *http.Request) bool {
+		query := request.URL.Query()
 		query.Set(parameter, value)
-		request.SetURL(&url.URL{Scheme: "http", Host: r.host})
-		request.Out.URL.RawQuery = query.Encode()
-	}})
+		request.URL.RawQuery = query.Encode()
+		return true
+	})
+}
+
+// failingFor returns a client that gets a page with a status for each request whose URL has some text.
+func (r testRegistry) failingFor(text, page string, status int) *client.Client {
+	return r.behind(func(w http.ResponseWriter, request *http.Request) bool {
+		fails := strings.Contains(request.URL.String(), text)
+		if fails {
+			http.Error(w, page, status)
+		}
+		return !fails
+	}).Client
+}
+
+// behind returns the registry as one that gets only the requests which a proxy passes on.
+func (r testRegistry) behind(passes func(http.ResponseWriter, *http.Request) bool) testRegistry {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: r.host})
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if passes(w, request) {
+			proxy.ServeHTTP(w, request)
+		}
+	}))
 	r.t.Cleanup(server.Close)
 
 	c, err := (&client.Address{URLs: server.URL}).Open(&cli.Cluster{})

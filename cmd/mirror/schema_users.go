@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"thermocline/ingest/acl"
 	"thermocline/metadata/schema"
@@ -13,8 +14,9 @@ import (
 // This file has what the applications that use a subject need of its copy.
 
 // copySchemas is schemas.copy with what a survey has found of the target's topics.
+// With follow, it spends a small share of the time.
 func (m *mirror) copySchemas(ctx context.Context, found *survey, follow bool) error {
-	if !m.schemas.isDue(follow) {
+	if follow && time.Now().Before(m.schemas.next) {
 		return nil
 	}
 

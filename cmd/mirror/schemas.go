@@ -91,14 +91,9 @@ func judged(err error) error {
 	return err
 }
 
-func (s *schemas) isDue(follow bool) bool { return !follow || !time.Now().Before(s.next) }
-
-// copy brings the target up to the source. With follow, it spends a small share of the time.
+// copy brings the target up to the source. With follow, it does not look for unlisted subjects.
 func (s *schemas) copy(ctx context.Context, follow bool) error {
 	began := time.Now()
-	if !s.isDue(follow) {
-		return nil
-	}
 
 	// The target comes first, so that what another mirror copies meanwhile does not seem to be gone in the source.
 	allHere, allErr := s.versionsInTarget(ctx, true)

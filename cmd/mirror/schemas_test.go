@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/http/httputil"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -52,24 +50,6 @@ func startRegistry(t *testing.T, canned map[string]string) testRegistry {
 	}
 	t.Cleanup(c.Close)
 	return testRegistry{c, t, server.Listener.Addr().String()}
-}
-
-// failingFor returns a client that gets a page with a status for each request whose URL has some text.
-func (r testRegistry) failingFor(text, page string, status int) *client.Client {
-	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: r.host})
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
-		if strings.Contains(request.URL.String(), text) {
-			http.Error(w, page, status)
-		} else {
-			proxy.ServeHTTP(w, request)
-		}
-	}))
-	r.t.Cleanup(server.Close)
-
-	c, err := (&client.Address{URLs: server.URL}).Open(&cli.Cluster{})
-	must(r.t, err)
-	r.t.Cleanup(c.Close)
-	return c
 }
 
 // expect sends "METHOD PATH [BODY]". The response, or else the code of the refusal, must contain want.

@@ -7,31 +7,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/wal/batch"
 )
 
-// endingAt returns a cluster whose only partition has these batches, and ends at an offset.
-func endingAt(t *testing.T, id string, end int64, batches ...batch.Batch) *cluster {
-	return faked(t, id, kmsg.Fetch, func(r kmsg.Request) kmsg.Response {
-		req := r.(*kmsg.FetchRequest)
-
-		var rest batch.Batch
-		for _, b := range batches {
-			if b.LastOffset() >= req.Topics[0].Partitions[0].FetchOffset {
-				rest = append(rest, b...)
-			}
-		}
-
-		resp := responseWith(req, rest)
-		resp.Topics[0].Partitions[0].HighWatermark = end
-		return resp
-	})
-}
-
 func compareCompacted(t *testing.T, end int64, theirs, ours []batch.Batch) error {
-	m := &mirror{source: endingAt(t, "source", end, theirs...), target: endingAt(t, "target", end, ours...)}
+	m := &mirror{source: withBatches(t, "source", theirs...), target: withBatches(t, "target", ours...)}
 	p := pairOf(t, m, end, end)
 	p.compacted = true
 	return m.compare(t.Context(), p)
@@ -108,7 +89,7 @@ func TestEachReplicaMayHaveCleanedAnotherRecordOfABatch(t *testing.T) {
 
 func TestALaterValueExplainsNoMissingRecordOfATopicThatIsNotCompacted(t *testing.T) {
 	first, second := keyed(0, "a=1"), keyed(1, "a=2")
-	m := &mirror{source: endingAt(t, "source", 2, first, second), target: endingAt(t, "target", 2, second)}
+	m := &mirror{source: withBatches(t, "source", first, second), target: withBatches(t, "target", second)}
 
 	if err := m.compare(t.Context(), pairOf(t, m, 2, 2)); !errors.Is(err, differsAt(0)) {
 		t.Errorf("expected a difference at offset 0, found %v", err)
