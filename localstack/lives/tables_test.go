@@ -321,6 +321,17 @@ func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
 		if took := time.Since(began); took > 2*count*latency {
 			s.failf("expected less than two requests' time for each table, found %v", took)
 		}
+
+		distantCopy := faulty.New(s.to.Store, 1)
+		distantCopy.SetLink(faulty.Link{FirstByte: latency})
+
+		began = time.Now()
+		if found, said := s.verify(distant, distantCopy); found != (verified{}) {
+			s.failf("expected a whole copy, found %+v: %v", found, said.lines)
+		}
+		if took := time.Since(began); took > count*latency {
+			s.failf("expected --verify to take less than one request's time for each table, found %v", took)
+		}
 	})
 }
 

@@ -43,7 +43,7 @@ type inventory struct {
 	// listedIsEnough passes over the schema entries that the store lists. It is for an inventory without another store.
 	listedIsEnough bool
 
-	// check is called with each object, from several goroutines.
+	// check is called with each object. Several goroutines call it, and the functions below.
 	check func(context.Context, item) (intact bool, err error)
 	// lacks is told of what is missing and has no key that would be known.
 	lacks func(format string, args ...any)
@@ -316,28 +316,35 @@ func (v *inventory) tables(ctx context.Context, cut *format.Cut, point *Point) e
 		return err
 	}
 
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(v.parallel)
 	for _, prefix := range prefixes {
-		if err := v.othersVersion(ctx, prefix); err != nil {
-			return err
-		}
+		g.Go(func() error { return v.table(ctx, prefix, point, cluster.Restored.Cut) })
+	}
+	return g.Wait()
+}
 
-		backup, err := v.newestVersion(ctx, prefix, point.Tables[prefix])
-		if backup != nil {
-			if err = v.table(ctx, backup); err == nil {
-				err = v.deletedKeys(ctx, backup, point.DeletedKeys[prefix])
-			}
-			if err == nil {
-				err = v.wayBack(ctx, backup, cluster.Restored.Cut)
-			}
-		}
+// table checks one. restore is the checkpoint of the cluster's last restore.
+func (v *inventory) table(ctx context.Context, prefix string, point *Point, restore uint64) error {
+	if err := v.othersVersion(ctx, prefix); err != nil {
+		return err
+	}
 
-		if tables.Damaged(err) {
-			v.lacks("a table cannot be read: %v", err)
-		} else if err != nil {
-			return err
+	backup, err := v.newestVersion(ctx, prefix, point.Tables[prefix])
+	if backup != nil {
+		if err = v.tableFiles(ctx, backup); err == nil {
+			err = v.deletedKeys(ctx, backup, point.DeletedKeys[prefix])
+		}
+		if err == nil {
+			err = v.wayBack(ctx, backup, restore)
 		}
 	}
-	return nil
+
+	if tables.Damaged(err) {
+		v.lacks("a table cannot be read: %v", err)
+		return nil
+	}
+	return err
 }
 
 // newestVersion returns a table's, or nil. One that noTable has brought back may lack more, so it is checked like any other.
@@ -422,7 +429,7 @@ func (v *inventory) othersVersion(ctx context.Context, prefix string) error {
 	return err
 }
 
-func (v *inventory) table(ctx context.Context, backup *tables.Backup) error {
+func (v *inventory) tableFiles(ctx context.Context, backup *tables.Backup) error {
 	if !v.wants(format.FolderTables) {
 		return nil
 	}

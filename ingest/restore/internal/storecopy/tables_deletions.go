@@ -98,8 +98,12 @@ func (v *inventory) deletedKeys(ctx context.Context, backup *tables.Backup, reco
 				return fmt.Errorf("%s: %w", v.other, err)
 			}
 		}
-		if expected {
-			v.start(ctx, it)
+		if !expected {
+			continue
+		}
+
+		if _, err := v.check(ctx, it); err != nil {
+			return err
 		}
 	}
 	return nil
