@@ -69,6 +69,7 @@ the log, unless thermocline group reset-offsets --type share has placed it.
 With --until-end it ends at the end of the log as it was at the start; a member
 of a group ends when it has read that far every partition it is assigned, and a
 member of a share group when the group has finished every record up to there.
+With --isolation read-committed, that end lies before the oldest open transaction.
 Interrupted before that, or before --count is reached, it ends with 130 or 143.
 
 If retention or a trim deletes offsets before they are read, it names them on
@@ -316,12 +317,17 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
+	written, err := o.writtenEnds(ctx, adm, topic)
+	if err != nil {
+		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
+	}
 	ends, err := o.ends(ctx, adm, topic)
 	if err != nil {
 		return nil, fmt.Errorf("topic %s: %w", cli.Shown(topic), cli.Refused(err, ""))
 	}
 	chosen := onlyPartitions(ends, topic, o.partitions)
 	p := &consumePlan{spans: map[int32]*span{}, bounded: o.untilEnd, emptyEnds: o.emptyEnds(cl)}
+	p.warning = heldBack(chosen, written)
 	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, chosen)
 	if err := p.tolerate(err); err != nil {
 		return nil, err
