@@ -24,7 +24,12 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 		return err
 	}
 
-	if !equal || ours.ID != theirs.ID {
+	differs := !equal || ours.ID != theirs.ID
+	if differs && s.handedOver[theirs.Subject] {
+		return stuck(fmt.Sprintf("its topic takes writes here, and the target has another schema there, or another id (%d, and %d in the source). "+
+			"Keep that one, since records here may need it. To go on without the source's, name the subject in --exclude-subjects", ours.ID, theirs.ID))
+	}
+	if differs {
 		return stuck(fmt.Sprintf("the target has another schema there, or another id (%d, and %d in the source). "+
 			"If the source has deleted that one permanently, %s. Else mirror into a registry that has none of its own",
 			ours.ID, theirs.ID, s.purgeAdvice(ctx, placeOf(theirs), ours.Deleted)))
@@ -39,7 +44,7 @@ func (s *schemas) same(ctx context.Context, theirs, ours client.Version) error {
 			ours.ID, theirs.GUID, ours.GUID)
 	}
 
-	if ours.Deleted && !theirs.Deleted {
+	if ours.Deleted && !theirs.Deleted && !s.handedOver[theirs.Subject] {
 		return s.checkRevived(ctx, placeOf(theirs))
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"thermocline/cmd/cli"
@@ -33,6 +34,53 @@ func (r testRegistry) failingFor(text, page string, status int) *client.Client {
 		}
 		return !fails
 	}).Client
+}
+
+// failingFrom has an outage of some requests, which begins with the first whose URL has a text.
+func (r testRegistry) failingFrom(text string, requests int64, page string, status int) *client.Client {
+	var failed atomic.Int64
+	return r.behind(func(w http.ResponseWriter, request *http.Request) bool {
+		begun := failed.Load() > 0 || strings.Contains(request.URL.String(), text)
+		fails := begun && failed.Add(1) <= requests
+		if fails {
+			http.Error(w, page, status)
+		}
+		return !fails
+	}).Client
+}
+
+func TestAnOutageDoesNotPassForASourceWithoutModes(t *testing.T) {
+	for _, status := range []int{http.StatusOK, http.StatusUnauthorized, http.StatusNotFound, http.StatusBadGateway} {
+		for _, requests := range []int64{1, 2} {
+			m := newMigration(t, nil)
+			m.source.expect("POST /subjects/a/versions "+intSchema, "")
+			m.source.expect(`PUT /mode/a {"mode":"READONLY"}`, "")
+
+			m.source.Client = m.source.failingFrom("/mode", requests, "<html>", status)
+			if err := m.start(false).copy(t.Context(), false); err == nil {
+				m.target.expect("GET /mode/a", "READONLY")
+			} else if requests == 1 || status == http.StatusBadGateway {
+				t.Errorf("%d responses with the status %d: expected another try, found %v", requests, status, err)
+			}
+		}
+	}
+}
+
+func TestAModeThatTheSourceNoLongerShowsStays(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, "")
+	m.source.expect(`PUT /mode/a {"mode":"READONLY"}`, "")
+	m.expect(m.start(false), "")
+
+	m.source.Client = m.source.failingFor("/mode", "<html>", http.StatusForbidden)
+	m.expect(m.start(false), "")
+	m.target.expect("GET /mode/a", "READONLY")
+}
+
+func TestASignInPageDoesNotPassForAChangeInTheTarget(t *testing.T) {
+	m := newMigration(t, nil)
+	m.target.Client = m.target.failingFor("force=true", "<html>", http.StatusOK)
+	m.expect(m.start(false), "expected a schema registry")
 }
 
 // behind returns the registry as one that gets only the requests which a proxy passes on.

@@ -19,8 +19,8 @@ type subjectSettings struct {
 	subjectConfig
 	// mode is empty unless it restricts the subject.
 	mode schema.Mode
-	// modesHidden is set for a registry that refuses to tell its mode. It is not asked for those of subjects.
-	modesHidden bool
+	// modeHidden is set if the source refuses to tell it. If that is the registry's, it is not asked for those of subjects.
+	modeHidden bool
 }
 
 // subjectConfig is the part of a config that this registry has. What a subject does not set is filled in from
@@ -90,18 +90,23 @@ func (s *schemas) sourceSettings(ctx context.Context, subject string, registry s
 		config = subjectConfig{}
 	}
 
-	own := subjectSettings{subjectConfig: config}
-	if registry.modesHidden {
+	own := subjectSettings{subjectConfig: config, modeHidden: registry.modeHidden}
+	if own.modeHidden {
 		return own, nil
 	}
 
-	mode, err := readMode(ctx, s.source, subject)
+	var mode schema.Mode
+	refusal, err := s.askIfServed(ctx, func() (err error) {
+		mode, err = readMode(ctx, s.source, subject)
+		return err
+	})
+
 	switch {
-	case err != nil && mayPass(err):
-		return subjectSettings{}, err
 	case err != nil:
-		s.tell("modes are not copied where the source does not show them: %.200v", err)
-		own.modesHidden = subject == ""
+		return subjectSettings{}, err
+	case refusal != nil:
+		s.tell("modes are not copied where the source does not show them: %.200v", refusal)
+		own.modeHidden = true
 	case subject == "" && mode != "":
 		s.tell("the mode %s of the source's registry is not copied: the cut-over sets READWRITE", mode)
 	}
@@ -110,6 +115,21 @@ func (s *schemas) sourceSettings(ctx context.Context, subject string, registry s
 		own.mode = mode
 	}
 	return own, nil
+}
+
+// askIfServed sends a request that not every source serves. An expired login, or a proxy without a backend,
+// refuses it too. So a refusal counts only if it comes again between two responses to an ordinary request.
+func (s *schemas) askIfServed(ctx context.Context, ask func() error) (refusal, _ error) {
+	for range 2 {
+		if refusal = ask(); refusal == nil || mayPass(refusal) {
+			return nil, refusal
+		}
+
+		if err := s.source.Do(ctx, http.MethodGet, "/subjects?limit=1", nil, &[]string{}); err != nil {
+			return nil, err
+		}
+	}
+	return refusal, nil
 }
 
 // mayPass tells a failure from the response of a registry that has no modes, or does not show them to this user.
@@ -126,7 +146,7 @@ func (s *schemas) copySettings(ctx context.Context, subject string, wanted subje
 	}
 
 	err := s.copyConfig(ctx, subject, wanted.subjectConfig)
-	if err == nil && subject != "" {
+	if err == nil && subject != "" && !wanted.modeHidden {
 		err = s.copyMode(ctx, subject, wanted.mode)
 	}
 	if err == nil {
@@ -187,6 +207,9 @@ func (s *schemas) unlock(ctx context.Context, subject string) error {
 	mode, err := readMode(ctx, s.target, subject)
 	if err != nil || mode == "" {
 		return err
+	}
+	if s.handedOver[subject] {
+		return s.checkUnlocked(subject, mode)
 	}
 
 	delete(s.settings, subject)

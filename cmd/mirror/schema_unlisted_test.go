@@ -63,7 +63,9 @@ func TestApicuriosLevelNoneIsNotCopied(t *testing.T) {
 func TestAProxysPageDoesNotShowThatAnIDIsUnused(t *testing.T) {
 	m := newMigration(t, nil)
 	m.source.Client = m.source.failingFor("/schemas/ids/", "<html>unavailable</html>", http.StatusServiceUnavailable)
+	m.expect(m.start(true), "503 Service Unavailable")
 
+	m.source.Client = m.source.failingFor("/schemas/ids/", "<html>forbidden</html>", http.StatusForbidden)
 	if m.expect(m.start(true), ""); !strings.Contains(m.said.String(), "its list of subjects was not checked") {
 		t.Errorf("expected a warning, found %q", &m.said)
 	}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -47,6 +48,22 @@ func (s *schemas) noteOpenTopics(found *survey, moved []string) {
 // hasMoved tells whether a subject is that of a topic which takes writes here. Its owners tidy up the source after
 // their cut-over, and a copy of that deletion would stop their producers.
 func (s *schemas) hasMoved(subject string) bool { return s.open[acl.Subject(subject).Name] }
+
+func (s *schemas) noteHandedOver(allHere versionNumbers) {
+	s.handedOver = map[string]bool{}
+	for subject, numbers := range allHere {
+		s.handedOver[subject] = len(numbers) > 0 && s.hasMoved(subject)
+	}
+}
+
+// checkUnlocked is for a subject that has been handed over. The mirror removes no mode of its owners, since it would not put that back.
+func (s *schemas) checkUnlocked(subject string, mode schema.Mode) error {
+	if mode == schema.Import {
+		return nil
+	}
+	return stuck(fmt.Sprintf("its topic takes writes here, and the subject has the mode %s. To have the version copied, run `thermocline schema config %s --mode IMPORT%s`, "+
+		"and set the mode again afterwards. To go on without it, name the subject in --exclude-subjects", mode, shellWord(subject), s.flags))
+}
 
 // warnOfClosedSubjects names those that no ACL opens. The source's registry may have asked for no rights at all.
 // Here a subject has the ACLs of its topic, and one that is named after a record or a file has none. s may be nil.

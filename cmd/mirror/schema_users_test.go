@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"net/http"
@@ -48,6 +49,59 @@ func TestAVersionThatWasNeverInUseHereIsCopiedAsDeletedAfterItsTopicHasMoved(t *
 
 	m.target.expect("GET /subjects/moved-value/versions", "[1]")
 	m.target.expect("GET /subjects/moved-value/versions?deleted=true", "[1,2]")
+}
+
+func TestALaterStageLeavesAMovedSubjectToItsOwners(t *testing.T) {
+	const subject, mode = "/subjects/moved-value", "/mode/moved-value"
+	const third = "POST " + subject + `/versions {"schema":"\"double\""}`
+
+	for name, tc := range map[string]struct {
+		here, inSource []string
+		refusal, said  string
+		versions, mode string
+	}{
+		"made anew in the source": {
+			inSource: []string{"DELETE " + subject, "DELETE " + subject + "?permanent=true", third},
+			refusal:  "Keep that one", versions: "[1,2]",
+		},
+		"locked here": {
+			here: []string{"PUT " + mode + ` {"mode":"READONLY"}`}, inSource: []string{third},
+			refusal: "has the mode READONLY", versions: "[1,2]", mode: "READONLY",
+		},
+		"unlocked for an import": {
+			here: []string{"PUT " + mode + `?force=true {"mode":"IMPORT"}`}, inSource: []string{third},
+			said: "copied version 3", versions: "[1,2,3]", mode: "IMPORT",
+		},
+		"softly deleted here": {here: []string{"DELETE " + subject + "/versions/2"}, versions: "[1]"},
+		"permanently deleted here": {
+			here: []string{"DELETE " + subject + "/versions/2", "DELETE " + subject + "/versions/2?permanent=true"},
+			said: "copied version 2", versions: "[1,2]",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMigration(t, nil)
+			m.source.expect("POST "+subject+"/versions "+intSchema, "")
+			m.source.expect("POST "+subject+"/versions "+longSchema, "")
+			m.expect(m.start(false), "")
+
+			for _, request := range tc.here {
+				m.target.expect(request, "")
+			}
+			for _, request := range tc.inSource {
+				m.source.expect(request, "")
+			}
+
+			later := m.start(false)
+			later.noteOpenTopics(&survey{inTarget: []string{"moved"}}, nil)
+			m.expect(later, tc.refusal)
+
+			m.target.expect("GET "+subject+"/versions", tc.versions)
+			m.target.expect("GET "+mode, cmp.Or(tc.mode, "40409"))
+			if said := m.said.String(); !strings.Contains(said, tc.said) {
+				t.Errorf("expected %q, found %q", tc.said, said)
+			}
+		})
+	}
 }
 
 // Each stage names only its own application.
@@ -127,6 +181,9 @@ func TestANestedProtobufMessageKeepsItsPosition(t *testing.T) {
 
 	direct := m.source.Client
 	m.source.Client = m.source.failingFor("format=serialized", `{"error_code":50001,"message":"the backend is down"}`, http.StatusInternalServerError)
+	m.expect(m.start(false), "reading its descriptor")
+
+	m.source.Client = m.source.failingFrom("format=serialized", 2, `{"error_code":401,"message":"the token has expired"}`, http.StatusUnauthorized)
 	m.expect(m.start(false), "reading its descriptor")
 
 	m.source.Client = direct

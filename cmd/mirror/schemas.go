@@ -47,6 +47,8 @@ type schemas struct {
 	settings map[string]subjectSettings
 	// open has the target's topics that are no mirrors.
 	open map[string]bool
+	// handedOver has the subjects of such topics that had versions here when the round began. Their owners look after them here.
+	handedOver map[string]bool
 	// next is when a mirror that follows looks again.
 	next time.Time
 
@@ -108,6 +110,7 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	}
 
 	s.surveyed, s.wanted = versions, settings
+	s.noteHandedOver(allHere)
 
 	if !s.importing && !s.dryRun {
 		if err := s.setMode(ctx, schema.Import); err != nil {
@@ -142,7 +145,7 @@ func (s *schemas) copy(ctx context.Context, follow bool) error {
 	}
 
 	for _, subject := range slices.Sorted(maps.Keys(settings)) { // the registry's come first
-		if subject != "" && s.hasMoved(subject) && len(liveHere[subject]) > 0 { // Its owners set them here now.
+		if s.handedOver[subject] {
 			continue
 		}
 		list.add(judged(s.copySettings(ctx, subject, settings[subject])), "the config or the mode of %s", describeSubject(subject))
@@ -371,7 +374,13 @@ func (s *schemas) importVersion(ctx context.Context, v client.Version) error {
 	}
 
 	v.Text, v.Deleted = text, false
-	return s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
+	err = s.target.Do(ctx, http.MethodPost, client.Path(v.Subject, "/versions"), v, nil)
+
+	// A permanent deletion here leaves no trace, so this may be a version that its owners have removed.
+	if err == nil && s.hasMoved(v.Subject) {
+		s.say.line("copied version %d of subject %s, whose topic has been cut over. If that is unwanted, delete it in both registries", v.Version, v.Subject)
+	}
+	return err
 }
 
 // asRegistered returns a version's text, or its descriptor if the source has made the text from that. Records name a
@@ -381,17 +390,23 @@ func (s *schemas) asRegistered(ctx context.Context, v client.Version) (string, e
 		return v.Text, nil
 	}
 
-	serialized, err := s.source.Get(ctx, versionPath(placeOf(v))+"?deleted=true&format=serialized")
-
-	var parsed *schema.Parsed
-	if err == nil {
-		parsed, err = s.target.Parse(ctx, serialized.Schema)
+	var serialized client.Version
+	refusal, err := s.askIfServed(ctx, func() (err error) {
+		serialized, err = s.source.Get(ctx, versionPath(placeOf(v))+"?deleted=true&format=serialized")
+		return err
+	})
+	if schema.CodeOf(refusal) != 0 { // Not every registry has that format. Its text is all that it goes by then.
+		return v.Text, nil
+	}
+	if err := cmp.Or(err, refusal); err != nil { // An import is for good, so it waits for the registry's own response.
+		return "", fmt.Errorf("reading its descriptor: %w", err)
 	}
 
+	parsed, err := s.target.Parse(ctx, serialized.Schema)
 	switch {
-	case err != nil && (schema.CodeOf(err) == 0 || mayPass(err)): // An import is for good, so it waits for a response.
-		return "", fmt.Errorf("reading its descriptor: %w", err)
-	case err != nil, parsed.Text() != v.Text: // Not every registry has that format. Its text is all that it goes by then.
+	case orNone(err) != nil && schema.CodeOf(err).Status() != http.StatusUnprocessableEntity:
+		return "", fmt.Errorf("reading what it refers to: %w", err)
+	case err != nil, parsed.Text() != v.Text:
 		return v.Text, nil
 	}
 	return serialized.Text, nil

@@ -134,7 +134,7 @@ func (c *Client) retriesAfter(err error) (limit, pause time.Duration) {
 	return retryFor, retryPause
 }
 
-// ErrNoResponse means that a request has got no HTTP response.
+// ErrNoResponse means that a request has got no HTTP response, or only a proxy's page that says so.
 var ErrNoResponse = errors.New("no schema registry responds")
 
 func (c *Client) send(ctx context.Context, method, base, path string, body []byte, out any) error {
@@ -159,14 +159,24 @@ func (c *Client) send(ctx context.Context, method, base, path string, body []byt
 		return fmt.Errorf("the certificate of %s is not trusted; give its authority's file: %w", base, errors.Unwrap(err))
 	case err != nil:
 		return fmt.Errorf("%w at %s (brokers serve it where schema.registry.listener is set; %s names another address): %w", ErrNoResponse, base, c.flag, cmp.Or(errors.Unwrap(err), err))
-	case response.StatusCode == http.StatusOK && (out == nil || json.Unmarshal(body, out) == nil):
+	case response.StatusCode == http.StatusOK && decodes(body, out):
 		return nil
 	case json.Unmarshal(body, refusal) == nil && refusal.Code != 0:
 		return refusal
 	case response.StatusCode == http.StatusTooManyRequests: // A proxy's limit has no error code of the registry.
 		return schema.Errorf(http.StatusTooManyRequests, "%s limits the rate of requests: %.100q", base, body)
+	case response.StatusCode >= http.StatusInternalServerError && response.StatusCode != http.StatusNotImplemented:
+		return fmt.Errorf("%w at %s (%s names another address): found the response %s: %.100q", ErrNoResponse, base, c.flag, response.Status, body)
 	}
 	return fmt.Errorf("expected a schema registry at %s (%s names another address), found the response %s: %.100q", base, c.flag, response.Status, body)
+}
+
+// decodes reads a response into out, which may be nil. A sign-in page has the status 200 too.
+func decodes(body []byte, out any) bool {
+	if out == nil {
+		return len(body) == 0 || json.Valid(body)
+	}
+	return json.Unmarshal(body, out) == nil
 }
 
 // Version is a schema under a subject.
