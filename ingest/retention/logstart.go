@@ -31,6 +31,8 @@ type look struct {
 	// sure, until a move of the log start tells, be it to where it is.
 	measure, unmeasured bool
 	table
+	// skip, unless nil, stays although it has expired.
+	skip *keptSkip
 
 	// start is where the log is to begin. From there on it has bytes, of which the
 	// next to go by size are next, and the next to go by age at due (Unix ms).
@@ -44,8 +46,25 @@ type look struct {
 	beforeLost, freedBeforeLost int64
 }
 
-// run looks at the store, then at the tail.
+// run finds the start, and takes it back if nothing but skipped offsets would go last.
 func (l *look) run(ctx context.Context) error {
+	again := *l
+	if err := l.findStart(ctx); err != nil || l.lost {
+		return err
+	}
+
+	skip, err := l.trailingSkip(ctx)
+	if skip == nil || err != nil {
+		return err
+	}
+
+	again.skip = skip
+	*l = again
+	return l.findStart(ctx)
+}
+
+// findStart looks at the store, then at the tail.
+func (l *look) findStart(ctx context.Context) error {
 	v := l.view
 	l.start, l.bytes, l.due = v.LogStart, v.HotBytes, never
 	kept := false
@@ -72,8 +91,7 @@ func (l *look) run(ctx context.Context) error {
 // extents passes over what is to go of the store; kept is false if that is all.
 func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	v := l.view
-	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans, Unlisted: true}
-	p.Lenders = map[uint32]*format.Manifest{} // one may compact between the measuring and the cutting
+	p := l.stored()
 	cold := v.ColdBytes
 	// A purge shortens the extent in which the log begins, and the state does not hear of that.
 	if err := l.store.EachExtent(ctx, p, p.LogStart, func(x *index.Extent) bool {
@@ -105,6 +123,8 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 		first := x.FirstOffset
 		if x.FirstOffset >= held {
 			first, kept, l.due = held, true, l.now
+		} else if l.skip != nil && x.FirstOffset >= l.skip.extent {
+			first, kept, l.due = l.skip.from, true, l.now
 		} else if l.tooMuch(x.Bytes) {
 			l.lost, l.lostYoung = false, false
 		} else {
@@ -123,6 +143,13 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 	})
 	l.freed = v.ColdBytes - cold
 	return kept, errors.Join(err, inside)
+}
+
+func (l *look) stored() index.Partition {
+	v := l.view
+	p := index.Partition{Manifest: v.Manifest, Ref: v.Ref, LogStart: v.LogStart, TieredEnd: v.TieredEnd, Loans: v.Loans, Unlisted: true}
+	p.Lenders = map[uint32]*format.Manifest{} // one may compact between the measuring and the cutting
+	return p
 }
 
 // held returns where the first extent begins that stays for a table, or never. If compaction has emptied the offsets
