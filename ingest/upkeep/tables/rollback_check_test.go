@@ -160,6 +160,24 @@ func TestAnUpsertTableDoesNotGoBackBehindATombstoneThatIsGone(t *testing.T) {
 	p.expectValues("after the restore", "kept")
 }
 
+func TestTheFilesOfARoundThatTheCopierHasNotFinishedGo(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "kept")
+	copied := p.backup()
+
+	for range 100 {
+		p.commitRecord("bob", "lost")
+	}
+	p.becomeCopy(copied)
+	p.restoreTo(time.Time{}, 0, 1)
+
+	p.live(2 * time.Hour)
+	p.expectValues("after the promotion", "kept")
+	if p.stored("lost") {
+		t.Errorf("expected no file of a version that the copy has never had, found %q", p.store.Keys())
+	}
+}
+
 // Retention has taken ann's value, so the topic cannot be read again, and erasure takes her row for a key that lives on.
 func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 	const beforeDeletion, afterDeletion, atThatTime, later = 0, 1, 2, 3

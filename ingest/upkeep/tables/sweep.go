@@ -131,7 +131,8 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 	}
 
 	oldestSwept := max(1, v.erasure.RolledBack)
-	return b.deleteWhere(ctx, prefix, func(name string) bool {
+	ahead := map[string]bool{}
+	removed, err = b.deleteWhere(ctx, prefix, func(name string) bool {
 		if n := metadataVersion(name); n >= oldestSwept {
 			return n < oldestKept
 		}
@@ -140,8 +141,29 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 		}
 
 		n := writtenFor(name)
+		if n > v.Version+1 && v.Restore != 0 && v.erasure.RolledBack == 0 {
+			ahead[name] = true
+		}
 		return !live[name] && (name == hintName || n >= oldestSwept && n <= settled)
 	})
+	if err != nil || len(ahead) == 0 {
+		return removed, err
+	}
+
+	leftovers, err := b.sweepAhead(ctx, prefix, v, ahead)
+	return removed + leftovers, err
+}
+
+// sweepAhead deletes the files that a copier has left of a version which it has never finished. They may have erased rows.
+//
+// Say that the copy has version 3, and a file of version 23, when it is promoted. A quiet table may never come to 23.
+// Its own writers make a file of version n only once n-1 exists, so one that is further ahead of the newest version is not theirs.
+func (b Bucket) sweepAhead(ctx context.Context, prefix string, v *Version, ahead map[string]bool) (int64, error) {
+	newest, _, err := b.newest(ctx, prefix)
+	if err != nil {
+		return 0, err
+	}
+	return b.deleteWhere(ctx, prefix, func(name string) bool { return ahead[name] && writtenFor(name) > max(newest, v.Version)+1 })
 }
 
 func (b Bucket) deleteWhere(ctx context.Context, prefix string, dead func(name string) bool) (removed int64, err error) {
