@@ -119,15 +119,22 @@ func endsOf(ctx context.Context, store object.Store, plan *Plan) (*Ends, error) 
 				continue
 			}
 
-			end := End{Offset: v.LogEnd}
-			for _, a := range partition.StoredOf(s.State).Abandoned(k) {
-				end.Aborted = append(end.Aborted, [3]int64{a.ProducerID, a.FirstOffset, a.LastOffset})
-			}
-			list[k.Partition] = end
+			list[k.Partition] = End{Offset: v.LogEnd, Aborted: newlyAborted(partition.StoredOf(s.State), k)}
 		}
 	}
 
 	return ends, ends.noteRest(ctx, store, plan)
+}
+
+// newlyAborted leaves out the transactions that an earlier restore or promotion has aborted, since the old site has not committed those either.
+func newlyAborted(state partition.Stored, k partition.Key) (list [][3]int64) {
+	first, found := state.FirstAborted(k)
+	for _, a := range state.Abandoned(k) {
+		if found && a.FirstOffset >= first {
+			list = append(list, [3]int64{a.ProducerID, a.FirstOffset, a.LastOffset})
+		}
+	}
+	return list
 }
 
 // noteRest adds what the promoted site begins with beside records.

@@ -227,6 +227,34 @@ func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
 	}
 }
 
+func TestATransactionThatAnEarlierRestoreHasAbortedIsNotBeyondTheCopy(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.createWith("keys", topicConfigs[2])
+		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+		s.openTransaction(s.producers[0], p)
+		s.writable(p.key()).upload()
+		s.checkpoint()
+		s.restore()
+
+		for range 10 {
+			s.write(p, nil)
+		}
+		s.writable(p.key()).upload()
+		s.writable(p.key()).compact()
+		s.sleep(5 * time.Minute)
+		s.checkpoint()
+		s.stop()
+
+		s.must(s.round(restore.CopyOptions{}))
+		s.promote(s.to)
+		remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+		if len(remainder.Compactions) > 0 {
+			s.failf("expected nothing beyond a copy that has all records, found %q", remainder.Compactions)
+		}
+	})
+}
+
 // The copy has the tombstones, and also the values that they have erased at the old site.
 func TestCompactionThatAFailoverHasUndoneIsNamed(t *testing.T) {
 	for _, copied := range []bool{false, true} {
