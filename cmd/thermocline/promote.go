@@ -205,6 +205,7 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 		outcome = "with gaps"
 	}
 	promotion.Say("The copy is promoted, %s. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.", outcome)
+	promotion.Say("Do that without delay: clients stay with the old brokers until those stop. A consumer that comes after its session has ended here (45 s by default) repeats the records since its last commit.")
 	return report.incomplete("is promoted", "put them back under the same keys")
 }
 
