@@ -6,6 +6,7 @@ import (
 
 	"thermocline/tiering/format"
 	"thermocline/wal/batch"
+	"thermocline/wal/shard"
 )
 
 // After a loss, a partition can leave out the offsets that the lost records may have had. Batches without
@@ -36,6 +37,9 @@ func ReadSkip(b batch.Batch) (Skip, bool) {
 	m, err := ReadMarker(b)
 	return Skip{From: int64(m.Number) - 1, To: b.BaseOffset() + 1}, err == nil
 }
+
+// MayHaveSkips is false for a log that has never gone on after a loss.
+func (v *View) MayHaveSkips() bool { return shard.IncarnationOf(uint64(max(v.Epoch, 0))) > 0 }
 
 func (s Skip) gaps() (list []batch.Batch) {
 	for at := s.From; at < s.To-1; at += math.MaxInt32 {

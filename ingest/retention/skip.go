@@ -7,7 +7,6 @@ import (
 	"thermocline/index"
 	"thermocline/ingest/partition"
 	"thermocline/wal/batch"
-	"thermocline/wal/shard"
 )
 
 // keptSkip is where skipped offsets begin, and where the extent begins that has their first batch.
@@ -20,8 +19,7 @@ type keptSkip struct{ from, extent int64 }
 func (l *look) trailingSkip(ctx context.Context) (skip *keptSkip, _ error) {
 	v := l.view
 
-	// Only a loss causes skips, so other logs are spared these reads.
-	if shard.IncarnationOf(uint64(max(v.Epoch, 0))) == 0 || l.start > v.TieredEnd {
+	if !v.MayHaveSkips() || l.start > v.TieredEnd {
 		return nil, nil
 	}
 
