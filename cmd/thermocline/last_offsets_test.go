@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/partition"
+	"thermocline/ingest/replay"
 	"thermocline/ingest/restore"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
@@ -249,7 +251,7 @@ func TestARestoreByOneWhoMayNotRead(t *testing.T) {
 		p.ErrorCode = kerr.TopicAuthorizationFailed.Code
 	})
 
-	_, err := emptyTopic(t.Context(), c.client, "wide", widePartitions)
+	_, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "needs Read") || strings.Contains(err.Error(), "offset:N") {
 		t.Errorf("expected a refusal that names Read and no offset, found %v", err)
 	}
@@ -363,7 +365,7 @@ func TestATopicWithOnlySkippedOffsetsCanBeRestored(t *testing.T) {
 			}
 		})
 
-		_, err := emptyTopic(t.Context(), c.client, "wide", widePartitions)
+		_, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "has records") {
 			t.Errorf("%d records: expected a refusal to be %v, found %v", records, refused, err)
 		}

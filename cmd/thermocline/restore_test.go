@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,8 +12,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"thermocline/cmd/cli"
+	"thermocline/ingest/replay"
 	"thermocline/ingest/restore"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object/memory"
 )
@@ -118,6 +124,41 @@ func TestTheBatchesOfAReturningTopicOnlyGrow(t *testing.T) {
 		if got := batchLimit(map[string]string{"max.message.bytes": limit}); got != want {
 			t.Errorf("limit %q: expected %d, found %d", limit, want, got)
 		}
+	}
+}
+
+func TestATopicThatAClientHasMadeAnewIsComparedWithTheFormerOne(t *testing.T) {
+	former := &replay.Topic{Name: "seeded", Config: map[string]string{"retention.ms": "-1", "cleanup.policy": "delete", settings.EpochBase: "7"}}
+	client, err := kgo.NewClient(kgo.SeedBrokers(fakeCluster(t)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+
+	var said strings.Builder
+	if _, err := emptyTopic(t.Context(), client, former, 2, &said); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, want := range []string{"with 3 partitions, and had 2", "thermocline topic alter seeded --config 'retention.ms=-1'\n"} {
+		if !strings.Contains(said.String(), want) {
+			t.Errorf("expected %q, found %q", want, &said)
+		}
+	}
+
+	chosen := []kadm.Config{{Key: "cleanup.policy", Value: new("delete")}, {Key: "retention.ms", Value: new("1000"), Source: kmsg.ConfigSourceDynamicTopicConfig}}
+	if warnings := unlikeFormer(former, 3, 3, chosen); len(warnings) > 0 {
+		t.Errorf("expected no warning of a value that was chosen, found %q", warnings)
+	}
+}
+
+func TestAnInterruptedRestoreOfATopicSaysThatItIsPartial(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	interrupt()
+
+	err := partlyRestored(ctx, "orders", ctx.Err())
+	if !errors.As(err, new(cli.Interrupted)) || !strings.Contains(err.Error(), "only partly restored") {
+		t.Errorf("expected an interruption that names the partial topic, found %v", err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/cli"
 	"thermocline/ingest/replay"
@@ -104,11 +105,19 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	err = run.Run(ctx, back.sink)
 	stop()
 	if err = errors.Join(err, cl.Flush(ctx), back.failure()); err != nil {
-		return fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w. "+
-			"If one of its settings has refused a record, create it first without that limit", cli.Shown(name), err)
+		return partlyRestored(ctx, name, err)
 	}
 	back.print(cmd.OutOrStdout(), name)
 	return tellLost(said, topic, append(run.Lost(), run.Undecided()...))
+}
+
+// partlyRestored explains a failure amid the records. It gives a signal its own error, whose text main does not replace.
+func partlyRestored(ctx context.Context, name string, cause error) error {
+	err := fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), cause)
+	if cutShort(ctx, cause) {
+		return cli.Interrupted{Cause: err}
+	}
+	return fmt.Errorf("%w. If one of its settings has refused a record, create it first without that limit", err)
 }
 
 // batchLimit grows with what the topic takes, since it also bounds a record. It does not shrink with that:
@@ -139,7 +148,7 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 	}
 	inForce, exists := slices.Collect(maps.Values(would[t.Name].Configs)), errors.Is(would[t.Name].Err, kerr.TopicAlreadyExists)
 	if exists {
-		inForce, err = emptyTopic(ctx, cl, t.Name, int(partitions))
+		inForce, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
 	} else {
 		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
 	}
@@ -157,15 +166,15 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 	}
 	_, err = adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if errors.Is(err, kerr.TopicAlreadyExists) { // a client that still asks for it has made it
-		_, err = emptyTopic(ctx, cl, t.Name, int(partitions))
+		_, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
 		return nil, err
 	}
 	return values, cli.Refused(err, "")
 }
 
 // emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
-func emptyTopic(ctx context.Context, cl *kgo.Client, name string, partitions int) ([]kadm.Config, error) {
-	adm := kadm.NewClient(cl)
+func emptyTopic(ctx context.Context, cl *kgo.Client, former *replay.Topic, partitions int, said io.Writer) ([]kadm.Config, error) {
+	name, adm := former.Name, kadm.NewClient(cl)
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, name) })
 	if err != nil {
 		return nil, err
@@ -183,15 +192,52 @@ func emptyTopic(ctx context.Context, cl *kgo.Client, name string, partitions int
 		return nil, fmt.Errorf("topic %s exists, and may have records: %w", cli.Shown(name), err)
 	}
 	if written {
-		return nil, fmt.Errorf("topic %s exists and has records: it is restored already, or producers have written to it since. "+
+		return nil, fmt.Errorf("topic %s exists and has records: it is restored already, a restore was cut off midway, or producers have written to it since. "+
 			"Deleting it first deletes those too; to keep them, read the old ones with thermocline replay --as-of", cli.Shown(name))
 	}
 
-	described, err := adm.DescribeTopicConfigs(ctx, name)
-	if err != nil || len(described) == 0 { // who may write need not be allowed to read the settings
-		return nil, nil
+	var inForce []kadm.Config
+	if described, err := adm.DescribeTopicConfigs(ctx, name); err == nil && len(described) > 0 { // who may write need not be allowed to read the settings
+		inForce = described[0].Configs
 	}
-	return described[0].Configs, nil
+
+	for _, warning := range unlikeFormer(former, partitions, len(ends[name]), inForce) {
+		_, _ = fmt.Fprintln(said, "warning:", warning) // The records do not depend on it.
+	}
+	return inForce, nil
+}
+
+// unlikeFormer says how a topic that exists differs from the one whose records it gets. Mostly a client has made it, with the brokers' defaults.
+func unlikeFormer(former *replay.Topic, hadPartitions, partitions int, inForce []kadm.Config) (warnings []string) {
+	name := cli.Shown(former.Name)
+	if partitions > hadPartitions {
+		warnings = append(warnings, fmt.Sprintf("topic %s exists with %d partitions, and had %d. New records and tombstones of a key may go to another partition than its old ones. "+
+			"To avoid that, stop its clients, delete it, and run this again", name, partitions, hadPartitions))
+	}
+
+	lacking := maps.Clone(former.Config)
+	maps.DeleteFunc(lacking, func(key, _ string) bool { return isBrokersOwn(key) })
+	for _, c := range inForce {
+		chosen := c.Source == kmsg.ConfigSourceDynamicTopicConfig
+		if chosen || lacking[c.Key] == c.MaybeValue() {
+			delete(lacking, c.Key)
+		}
+	}
+
+	var flags string
+	for _, key := range slices.Sorted(maps.Keys(lacking)) {
+		flags += fmt.Sprintf(" --config '%s=%s'", key, strings.ReplaceAll(cli.Shown(lacking[key]), "'", `'\''`))
+	}
+	if flags != "" {
+		warnings = append(warnings, fmt.Sprintf("topic %[1]s exists, and does not get its former settings back. The brokers' defaults may delete records that it has kept. "+
+			"To set the former ones: thermocline topic alter %[1]s%[2]s", name, flags))
+	}
+	return warnings
+}
+
+// isBrokersOwn tells the settings that no user gives a topic.
+func isBrokersOwn(key string) bool {
+	return slices.Contains([]string{settings.MirrorOf, settings.MirrorEnded, settings.EpochBase, settings.TableOwner, settings.TableDeleted}, key)
 }
 
 // checkRetention tells if records would expire as soon as they are back, since they keep their
