@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -68,6 +69,8 @@ type read struct {
 
 var (
 	errUnanswered = errors.New("the response leaves the partition out")
+	errReadFailed = errors.New("the broker responds with UNKNOWN_SERVER_ERROR, as when a read from its remote tier fails: see its log")
+	errZeroed     = stuck("expected a batch, found zeros: that broker's file is damaged, so let another replica lead")
 	errTrimmed    = errors.New("has just left the log")
 	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election, or when its disks come from a backup: " + startAnew)
 	errOldFormat  = stuck("it has records in a format from before Kafka 0.11, which cannot be copied unchanged: delete those, or leave the topic out (--exclude)")
@@ -153,11 +156,16 @@ func (c *cluster) sendFetch(ctx context.Context, broker int32, req *kmsg.FetchRe
 	return resp.(*kmsg.FetchResponse), nil
 }
 
+// zeroedHead is a batch's first bytes, up to its magic. No format has a length of 0.
+var zeroedHead [17]byte
+
 // take splits an answer into batches. Brokers cut the last one off where the bytes run out.
 func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 	switch err := kerr.ErrorForCode(p.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		return fmt.Errorf("offset %d %w", r.offset, errTrimmed) // the next survey tells more
+	case errors.Is(err, kerr.UnknownServerError): // The client library does not count it as retriable.
+		return errReadFailed
 	case err != nil:
 		return err
 	case p.DivergingEpoch.EndOffset >= 0:
@@ -169,6 +177,8 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 		switch {
 		case errors.Is(err, batch.ErrTruncated):
 			return nil
+		case errors.Is(err, batch.ErrMagic) && bytes.HasPrefix(rest, zeroedHead[:]):
+			return errZeroed
 		case errors.Is(err, batch.ErrMagic):
 			return errOldFormat
 		case err != nil:

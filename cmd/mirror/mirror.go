@@ -37,7 +37,10 @@ func (c *choice) named(topic string) bool {
 	return c.Topics.matches(topic) && !c.Exclude.matches(topic)
 }
 
-func (c *choice) chosen(t kadm.TopicDetail) bool { return !t.IsInternal && c.named(t.Topic) }
+func (c *choice) chosen(t kadm.TopicDetail) bool { return !isInternal(t) && c.named(t.Topic) }
+
+// isInternal tells a topic that the brokers write. Kafka does not mark that of its tiered storage.
+func isInternal(t kadm.TopicDetail) bool { return t.IsInternal || t.Topic == "__remote_log_metadata" }
 
 // mirror is one run of the command. It belongs to one goroutine, but for the clusters and
 // the meter, which lanes use.
@@ -91,7 +94,8 @@ func (s *survey) lag() (sum int64) {
 func (s *survey) noteStalled() {
 	for _, p := range s.pairs {
 		if p.lag() > 0 && !p.grew { // One that grew was copied by another mirror.
-			s.add(fmt.Errorf("the source sends nothing for offsets %d to %d: if compaction has removed them, write one more record to that partition",
+			s.add(fmt.Errorf("the source sends nothing for offsets %d to %d: if compaction has removed them, write one more record to that partition. "+
+				"If they are in the remote tier of a Kafka before 3.8, that may be too slow for a fetch",
 				p.from.end-p.lag(), p.from.end-1), "%v", p)
 		}
 	}

@@ -128,7 +128,7 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	var present []*topic
 	for _, d := range from.Topics.Sorted() {
 		t := &topic{name: d.Topic, origin: from.Cluster + "/" + d.ID.String(), from: d, to: to.Topics[d.Topic]}
-		if !m.named(t.name) && !d.IsInternal && t.to.Topic != "" {
+		if !m.named(t.name) && !isInternal(d) && t.to.Topic != "" {
 			s.leftOut = append(s.leftOut, t)
 		}
 		if !m.chosen(d) || s.add(d.Err, "topic %s in the source", d.Topic) {
