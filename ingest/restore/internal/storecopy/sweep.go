@@ -157,10 +157,18 @@ func (s *sweeper) plan(kept []*format.Cut, point *Point) {
 
 // readHeads returns the copy's checkpoints, the oldest first.
 func (c *Copier) readHeads(ctx context.Context) (cuts []*format.Cut, err error) {
-	numbers, err := c.copiedCheckpoints(ctx, 0)
-	if err != nil {
-		return nil, err
+	// A checkpoint that a listing leaves out would lose its snapshots, and thinning leaves no sequence to check.
+	var numbers []uint64
+	for range 2 {
+		listed, err := c.copiedCheckpoints(ctx, 0)
+		if err != nil {
+			return nil, err
+		}
+		numbers = append(numbers, listed...)
 	}
+	slices.Sort(numbers)
+	numbers = slices.Compact(numbers)
+
 	if newest := c.state.Newest().Checkpoint; !slices.Contains(numbers, newest) {
 		return nil, fmt.Errorf("its listing has left out checkpoint %d, so nothing expires: %w", newest, object.ErrUnavailable)
 	}
