@@ -2,15 +2,49 @@ package retention
 
 import (
 	"testing"
+	"testing/synctest"
 
+	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/tiering/object/faulty"
 	"thermocline/wal/shard"
 )
 
-func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
-	const skipped = 3_000_000_000 // more than one batch covers
+const skipped = 3_000_000_000 // more than one batch covers
 
-	// r is a record, s a skip, t a skip that an upload tears in two, | an upload, and + two days.
+// play writes a history: r is a record, s a skip, t a skip that an upload tears in two,
+// m the marker of a transaction, | an upload, and + two days.
+func (w *world) play(k partition.Key, history string) {
+	for _, step := range history {
+		v, _ := w.set.View(k)
+		switch step {
+		case 'r':
+			w.write(k, 100, w.unix())
+		case 's', 't':
+			for _, command := range (partition.Skip{Key: k, From: v.LogEnd, To: v.LogEnd + skipped}).Commands() {
+				if w.must(command); step == 't' {
+					w.seal()
+				}
+			}
+		case 'm':
+			w.must(&partition.BeginTransaction{Key: k, ProducerID: 7, Number: 1})
+			w.must(&partition.EndTransaction{Key: k, ProducerID: 7, Number: 1, Partitions: 1})
+		case '|':
+			w.seal()
+		case '+':
+			w.pass(2 * day)
+		}
+	}
+}
+
+// lookAfterALoss has yet to run.
+func (w *world) lookAfterALoss(k partition.Key, store *index.Reader) *look {
+	v, _ := w.set.View(k)
+	v.Epoch = int32(shard.FirstTerm(1))
+	return &look{store: store, limits: w.limits[k.Topic], now: w.unix(), view: &v, measure: true}
+}
+
+func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 	for history, want := range map[string]int64{
 		"r|s|+":       1,
 		"rs|+":        1,
@@ -19,6 +53,10 @@ func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 		"rss|+":       1,
 		"r|s|+r":      1,
 		"r|s|+r|":     1,
+		"r|s|m|+":     1,
+		"r|sm|+":      1,
+		"rs+r|":       1,
+		"r|s+r|":      1,
 		"s|+":         0,
 		"r|s|r|+":     skipped + 2,
 		"r|s|r|+r":    skipped + 2,
@@ -26,40 +64,74 @@ func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 		"r|s|r|s|+r|": skipped + 2,
 	} {
 		w, k := newWorld(t, 1), key(1, 0)
-		limits := Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1}
-		w.create(k, limits)
-
-		for _, step := range history {
-			v, _ := w.set.View(k)
-			switch step {
-			case 'r':
-				w.write(k, 100, w.unix())
-			case 's', 't':
-				for _, command := range (partition.Skip{Key: k, From: v.LogEnd, To: v.LogEnd + skipped}).Commands() {
-					if w.must(command); step == 't' {
-						w.seal()
-					}
-				}
-			case '|':
-				w.seal()
-			case '+':
-				w.pass(2 * day)
-			}
-		}
+		w.create(k, Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1})
+		w.play(k, history)
 
 		// The second look finds the state that the first has left.
 		for range 2 {
-			v, _ := w.set.View(k)
-			v.Epoch = int32(shard.FirstTerm(1))
-			l := look{store: w.reader, limits: limits, now: w.unix(), view: &v, measure: true}
+			l := w.lookAfterALoss(k, w.reader)
 			if err := l.run(t.Context()); err != nil || l.start != want {
 				t.Fatalf("%s: expected the log to begin at %d, found %d, %v", history, want, l.start, err)
 			}
 
-			w.must(&partition.MoveLogStarts{Starts: []partition.LogStart{{Ref: v.Ref, Offset: l.start, Freed: l.freed}}})
+			w.must(&partition.MoveLogStarts{Starts: []partition.LogStart{{Ref: l.view.Ref, Offset: l.start, Freed: l.freed}}})
 			if after, _ := w.set.View(k); after.HotBytes+after.ColdBytes != l.bytes {
 				t.Errorf("%s: expected %d bytes to stay, found %d", history, l.bytes, after.HotBytes+after.ColdBytes)
 			}
 		}
+	}
+}
+
+func TestASkipOutlastsALimitOfBytes(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: -1, Bytes: 1, Ahead: -1})
+	w.play(k, "r|s|r|")
+
+	l, record := w.lookAfterALoss(k, w.reader), w.model[k].batches[0]
+	if err := l.run(t.Context()); err != nil || l.start != 1 || l.freed != record.bytes {
+		t.Errorf("expected the log to begin at 1 with %d bytes less, found %d and %d, %v", record.bytes, l.start, l.freed, err)
+	}
+}
+
+// The last timestamp is too far ahead to count, so the skip is as old as the upload. The record behind it is younger.
+func TestASkipStaysWithAYoungerRecordOfItsExtent(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1})
+	w.play(k, "rs")
+	w.write(k, 100, w.unix()+ms(day))
+	w.write(k, 100, w.unix()+ms(100*day))
+	w.seal()
+	w.pass(day + day/2)
+
+	l := w.lookAfterALoss(k, w.reader)
+	if err := l.run(t.Context()); err != nil || l.start != 1 {
+		t.Errorf("expected the log to begin at 1, found %d, %v", l.start, err)
+	}
+}
+
+func TestAnOutageDoesNotPassForALogWithoutASkip(t *testing.T) {
+	for answered, over := int64(0), false; !over; answered++ {
+		synctest.Test(t, func(t *testing.T) {
+			w, k := newWorld(t, 1), key(1, 0)
+			w.create(k, Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1})
+			w.play(k, "r|s|+")
+
+			store := faulty.New(w.store, 1)
+			store.SetHook(func(op faulty.Op) error {
+				if op.N > answered {
+					return faulty.ErrAway
+				}
+				return nil
+			})
+			reader := index.NewReader(store, index.Options{Cluster: "c"})
+			defer reader.Close()
+
+			l := w.lookAfterALoss(k, reader)
+			over = l.run(t.Context()) == nil
+			if over && l.start != 1 || !over && answered > 100 {
+				over = true
+				t.Errorf("an outage after %d requests: expected the log to begin at 1, found %d", answered, l.start)
+			}
+		})
 	}
 }
