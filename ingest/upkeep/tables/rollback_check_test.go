@@ -178,6 +178,36 @@ func TestTheFilesOfARoundThatTheCopierHasNotFinishedGo(t *testing.T) {
 	}
 }
 
+// Another broker has committed since the sweep's version was loaded, and has written the files of its next commit.
+func TestASweepAfterARestoreLeavesTheFilesOfALaterWriter(t *testing.T) {
+	p := newUpserts(t)
+	p.commitRecord("ann", "kept")
+	p.restoreTo(time.Time{}, 0, 1)
+	p.live(2 * time.Hour)
+
+	stale, err := p.Load(p.Context(), p.topic)
+	must(p, err)
+	for _, key := range []string{"bob", "cy", "dee"} {
+		p.commitRecord(key, "later")
+	}
+
+	prefix := p.Prefix(p.topic)
+	newest, _, err := p.newest(p.Context(), prefix)
+	must(p, err)
+	_, err = p.deleteWhere(p.Context(), prefix, func(name string) bool { return metadataVersion(name) == newest })
+	must(p, err)
+
+	before := p.store.Keys()
+	_, err = p.sweep(p.Context(), prefix, stale)
+	must(p, err)
+
+	for _, key := range before {
+		if writtenFor(key) > stale.Version && !slices.Contains(p.store.Keys(), key) {
+			t.Errorf("a sweep of version %d has deleted %s", stale.Version, key)
+		}
+	}
+}
+
 // Retention has taken ann's value, so the topic cannot be read again, and erasure takes her row for a key that lives on.
 func TestARestoreToATimeForeseesThatDeletedKeysAreBack(t *testing.T) {
 	const beforeDeletion, afterDeletion, atThatTime, later = 0, 1, 2, 3
