@@ -255,6 +255,30 @@ func TestATransactionThatAnEarlierRestoreHasAbortedIsNotBeyondTheCopy(t *testing
 	})
 }
 
+// The old site may have committed the later one, but not the one that its own restore has aborted.
+func TestThePromotionRecordsOnlyTheTransactionsThatItAborts(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.history.partitions()[0]
+		s.openTransaction(s.producers[0], p)
+		s.writable(p.key()).upload()
+		s.checkpoint()
+		s.restore()
+
+		first := s.openTransaction(s.producers[0], p)
+		s.writable(p.key()).upload()
+		s.checkpoint()
+		s.stop()
+
+		s.must(s.round(restore.CopyOptions{}))
+		s.promote(s.to)
+		ends, err := restore.ReadEnds(s.ctx, s.to.Store, s.bucket.Store)
+		s.must(err)
+		if _, aborted := ends.Of(p.key()); len(aborted) != 1 || aborted[0].FirstOffset != first {
+			s.failf("expected only the transaction that begins at offset %d, found %+v", first, aborted)
+		}
+	})
+}
+
 // The copy has the tombstones, and also the values that they have erased at the old site.
 func TestCompactionThatAFailoverHasUndoneIsNamed(t *testing.T) {
 	for _, copied := range []bool{false, true} {
