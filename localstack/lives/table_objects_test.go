@@ -108,6 +108,26 @@ func TestVerifyMendsTheDeletionsOfAnEarlierVersion(t *testing.T) {
 	})
 }
 
+func TestVerifyGoesOnBehindDeletionsThatBothStoresLack(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.change(s.deleteARow(), "d", 2)
+		s.must(s.round(restore.CopyOptions{}))
+
+		all := tableKeys(s.to, deletedKeysSuffix)
+		if len(all) != 2 {
+			s.failf("expected one for each deletion, found %v", all)
+		}
+
+		for _, key := range all {
+			s.bucket.take(key)
+			s.to.take(key)
+		}
+		if found, said := s.verify(s.bucket.Store, s.to.Store); found != (verified{Lost: 2}) {
+			s.failf("expected both to be missed, found %+v: %v", found, said.lines)
+		}
+	})
+}
+
 // Only a list's header names its files. A restore that goes back to its version finds damage behind that, and reports a gap.
 func TestVerifyMendsTheManifestListOfAnEarlierVersion(t *testing.T) {
 	inScene(t, func(s scene) {
