@@ -42,6 +42,13 @@ func TestAnExportThatEndsAtAnOpenTransactionSaysSo(t *testing.T) {
 		t.Errorf("expected no warning where nothing is left out, found %q", said)
 	}
 
+	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "seeded", Partition: 2, Value: []byte("open")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	if said := warnings("--isolation read-committed"); !strings.Contains(said, "open transaction in 2 partitions, 6 offsets before the end") {
+		t.Errorf("expected the sum over both partitions, found %q", said)
+	}
+
 	if err := producer.EndTransaction(t.Context(), kgo.TryAbort); err != nil {
 		t.Fatal(err)
 	}
