@@ -66,6 +66,17 @@ func TestAnOutageDoesNotPassForASourceWithoutModes(t *testing.T) {
 	}
 }
 
+func TestAPageThatSaysNotImplementedIsNoOutage(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect("POST /subjects/a/versions "+intSchema, "")
+	m.source.Client = m.source.failingFor("/mode", "<html>", http.StatusNotImplemented)
+
+	if m.expect(m.start(false), ""); !strings.Contains(m.said.String(), "modes are not copied") {
+		t.Errorf("expected a warning, found %q", &m.said)
+	}
+	m.target.expect("GET /subjects/a/versions", "[1]")
+}
+
 func TestAModeThatTheSourceNoLongerShowsStays(t *testing.T) {
 	m := newMigration(t, nil)
 	m.source.expect("POST /subjects/a/versions "+intSchema, "")

@@ -72,7 +72,8 @@ func TestALaterStageLeavesAMovedSubjectToItsOwners(t *testing.T) {
 			here: []string{"PUT " + mode + `?force=true {"mode":"IMPORT"}`}, inSource: []string{third},
 			said: "copied version 3", versions: "[1,2,3]", mode: "IMPORT",
 		},
-		"softly deleted here": {here: []string{"DELETE " + subject + "/versions/2"}, versions: "[1]"},
+		"softly deleted here":            {here: []string{"DELETE " + subject + "/versions/2"}, versions: "[1]"},
+		"softly deleted here as a whole": {here: []string{"DELETE " + subject}, versions: "40401"},
 		"permanently deleted here": {
 			here: []string{"DELETE " + subject + "/versions/2", "DELETE " + subject + "/versions/2?permanent=true"},
 			said: "copied version 2", versions: "[1,2]",
@@ -186,10 +187,35 @@ func TestANestedProtobufMessageKeepsItsPosition(t *testing.T) {
 	m.source.Client = m.source.failingFrom("format=serialized", 2, `{"error_code":401,"message":"the token has expired"}`, http.StatusUnauthorized)
 	m.expect(m.start(false), "reading its descriptor")
 
+	m.source.Client = m.source.failingFor("format=serialized", "<html>blocked</html>", http.StatusForbidden)
+	m.expect(m.start(false), "reading its descriptor")
+
 	m.source.Client = direct
 	m.expect(m.start(false), "")
 	m.expect(m.start(true), "")
 
 	m.target.expect("GET /subjects/given/versions/1?format=serialized", descriptor)
 	m.target.expect("GET /subjects/written/versions/1", "a comment")
+}
+
+// The text alone may order nested messages otherwise, and an import is for good.
+func TestAProtobufSchemaWaitsUntilTheTargetShowsWhatItRefersTo(t *testing.T) {
+	const (
+		money = `syntax = \"proto3\"; message Money { int64 cents = 1; }`
+		order = `syntax = \"proto3\"; import \"money.proto\"; message Order { message Line { Money price = 1; } map<string, Line> lines = 1; }`
+	)
+
+	m := newMigration(t, nil)
+	m.source.expect(`POST /subjects/money/versions {"schemaType":"PROTOBUF","schema":"`+money+`"}`, "")
+	m.source.expect(`POST /subjects/order/versions {"schemaType":"PROTOBUF","schema":"`+order+`",`+
+		`"references":[{"name":"money.proto","subject":"money","version":1}]}`, "")
+
+	direct := m.target.Client
+	m.target.Client = m.target.failingFor("format=serialized", `{"error_code":401,"message":"the token has expired"}`, http.StatusUnauthorized)
+	m.expect(m.start(false), "reading what it refers to")
+	m.target.expect("GET /subjects", `["money"]`)
+
+	m.target.Client = direct
+	m.expect(m.start(false), "")
+	m.target.expect("GET /subjects", `["money","order"]`)
 }
