@@ -140,6 +140,7 @@ func (b Bucket) sweep(ctx context.Context, prefix string, v *Version) (removed i
 			return restore <= v.Restore || v.Current() == nil
 		}
 
+		// Files that are ahead may have the only copy of some rows, so they stay as long as those from before the restore.
 		n := writtenFor(name)
 		if n > v.Version+1 && v.Restore != 0 && v.erasure.RolledBack == 0 {
 			ahead[name] = true
