@@ -171,6 +171,19 @@ func (s scene) drillProblems(copied object.Store) []string {
 	return problems
 }
 
+// So a copier of 0.3.0 leaves it during its first round.
+func TestVerifyDoesNotGiveUpACopyWithoutAStateOrACheckpoint(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		for _, key := range append(keysIn(s.to, string(format.FolderCheckpoints)), stateKey, spareKey) {
+			s.to.take(key)
+		}
+
+		_, err := s.copier(restore.CopyOptions{}).Verify(s.ctx)
+		s.expect(err, nil, "let that end")
+	})
+}
+
 func TestAnOutdatedStateFailsTheChecks(t *testing.T) {
 	inScene(t, func(s scene) {
 		const remedy = "Make a new copy in an empty place"

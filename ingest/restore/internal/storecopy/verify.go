@@ -188,6 +188,8 @@ func wholePoint(ctx context.Context, store object.Store, cluster string) (*Point
 
 	state, err := ReadState(ctx, store, cluster)
 	switch {
+	case errors.Is(err, object.ErrNotFound) && len(cuts) == 0: // A copier of 0.3.0 writes its state only with the first checkpoint.
+		return nil, fmt.Errorf("expected a copy, found no checkpoint (%w). If `thermocline store copy` has begun to fill it, let that end, or run it again", err)
 	case errors.Is(err, object.ErrNotFound):
 		return nil, fmt.Errorf("expected a copy, found no state of one. It is a cluster's store, or has lost that (%w). %s", err, anotherCopy)
 	case err != nil:
