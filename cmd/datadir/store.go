@@ -16,6 +16,12 @@ func TookPart(dir string) bool {
 	return dir != "" && err == nil && id.ClusterID != "" && id.Log
 }
 
+// TookPartOn is TookPart if the last store is known to have had this URL.
+func TookPartOn(dir, url string) bool {
+	noted, _ := os.ReadFile(filepath.Join(dir, storeFile)) // Without the file, the store is not known.
+	return TookPart(dir) && string(noted) == url+"\n"
+}
+
 // StoreChanged tells whether url is another one than NoteStore was last given.
 func StoreChanged(dir, url string) bool {
 	noted, err := os.ReadFile(filepath.Join(dir, storeFile))

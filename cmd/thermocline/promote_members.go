@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"thermocline/cmd/config"
+	"thermocline/cmd/datadir"
 	"thermocline/ingest/restore"
+	"thermocline/tiering/object/storeurl"
 )
 
 // memberAnswersWithin bounds the connection to one member of the second site's etcd.
@@ -24,6 +26,10 @@ func (p *promoting) checkSiteCanStart(ctx context.Context, promotion *restore.Pr
 		obstacle = fmt.Errorf("no broker would start with that file: %w", err)
 	} else if err := checkStandbys(ctx, p.file); err != nil {
 		obstacle = fmt.Errorf("%w, or stop the others too", err)
+	} else if runs, err := checkDataDir(ctx, p.file); runs {
+		obstacle = err
+	} else if err != nil {
+		promotion.Say("WARNING: %v", err)
 	}
 	if obstacle == nil {
 		return nil
@@ -67,6 +73,27 @@ func checkStandbys(ctx context.Context, file string) error {
 		return nil
 	}
 	return fmt.Errorf("the brokers %v of this site do not respond, while the others run, and the cluster begins only with all of them: start or replace them", absent)
+}
+
+// checkDataDir fails if a file's broker has served from its data directory, on the store that is a copy now. It would take no writes.
+// A broker that does not run may have that emptied before its start.
+func checkDataDir(ctx context.Context, file string) (runs bool, _ error) {
+	if file == "" {
+		return false, nil
+	}
+
+	// This may be a machine of the other site, whose broker has its data at the same path.
+	c, _ := config.Load(file, os.LookupEnv, nil) // warnOfFile reports what is wrong with the file.
+	if !datadir.TookPartOn(c.DataDir, storeurl.Redact(c.StoreURL)) {
+		return false, nil
+	}
+
+	members, _ := c.InitialCluster()
+	for _, m := range members {
+		runs = runs || m.Node == c.NodeID && listens(ctx, m.PeerURL)
+	}
+	return runs, fmt.Errorf("%s has the data of broker %d from before this site was replaced, and with that it takes no writes: "+
+		"stop this site's brokers, empty their data directories, and start them again", c.DataDir, c.NodeID)
 }
 
 func listens(ctx context.Context, peerURL string) bool {

@@ -12,6 +12,41 @@ import (
 	"thermocline/localstack/ports"
 )
 
+func TestABrokerThatHasTheDataOfAReplacedSiteIsNamed(t *testing.T) {
+	peer, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	dir := t.TempDir()
+	file := filepath.Join(dir, "broker.yaml")
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(when string, wantRuns, wantError bool) {
+		if runs, err := checkDataDir(t.Context(), file); runs != wantRuns || (err != nil) != wantError {
+			t.Errorf("%s: expected a running broker: %t, and an error: %t, found %t and %v", when, wantRuns, wantError, runs, err)
+		}
+	}
+
+	write("broker.yaml", fmt.Sprintf("node.id: 1\ndata.dir: %s\nstore.url: file:///here\netcd.initial.cluster: 1=http://%s\n", dir, peer.Addr()))
+	expect("with an empty directory", false, false)
+
+	write("identity.json", `{"version":1,"replica":"0000000100000001","node_id":1,"cluster_id":"c","log":true}`)
+	write("store-url", "file:///there\n")
+	expect("on a machine of the other site", false, false)
+
+	write("store-url", "file:///here\n")
+	expect("with its former data", true, true)
+
+	if err := peer.Close(); err != nil {
+		t.Fatal(err)
+	}
+	expect("once it is stopped", false, true)
+}
+
 func TestASecondSiteOfWhichOnlySomeBrokersRunIsNamed(t *testing.T) {
 	first, err := ports.Take(2)
 	if err != nil {
