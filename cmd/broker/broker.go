@@ -79,6 +79,8 @@ type Options struct {
 	Logger *slog.Logger
 	// CheckFiles fails if the next start could not read its configuration; nil if none is read.
 	CheckFiles func() error
+	// Waiting, unless nil, is told why the start waits for its store, and gets nil when that is over.
+	Waiting func(reason error)
 
 	// disk replaces data.dir in tests.
 	disk vfs.FS
@@ -205,7 +207,7 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	clusterID, err := b.joinCluster(ctx, checkedFirst{o.Uploads})
+	clusterID, err := b.joinCluster(ctx, checkedFirst{o.Uploads}, o.Waiting)
 	if err != nil {
 		return errors.Join(b.dir.Damage(), err)
 	}
@@ -273,7 +275,10 @@ func (b *Broker) start(ctx context.Context, o Options) error {
 }
 
 // joinCluster reads or founds the cluster, and binds the data directory to it.
-func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string, error) {
+func (b *Broker) joinCluster(ctx context.Context, objects object.Store, waiting func(error)) (string, error) {
+	if waiting == nil {
+		waiting = func(error) {}
+	}
 	err := metadata.Retry(ctx, b.log, func(ctx context.Context) error {
 		return datadir.Vacant(ctx, b.store, b.id, b.dir.Replica())
 	})
@@ -287,7 +292,8 @@ func (b *Broker) joinCluster(ctx context.Context, objects object.Store) (string,
 		if b.ownStore() {
 			info, err = metadata.EnsureCluster(ctx, b.store, proposed)
 		} else {
-			info, err = restore.Found(ctx, objects, b.store, proposed, b.log)
+			info, err = restore.FoundReporting(ctx, objects, b.store, proposed, b.log, waiting)
+			waiting(nil)
 		}
 		return err
 	})

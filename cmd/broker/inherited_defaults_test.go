@@ -144,12 +144,18 @@ func TestASiteThatHasWaitedOnACopyFoundsNoClusterInAnEmptyStore(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		o.Logger = slog.New(slog.NewTextHandler(stopAt{"waiting for a promotion", stop}, nil))
 
+		var reasons []error
+		o.Waiting = func(reason error) { reasons = append(reasons, reason) }
+
 		b, err := Start(ctx, o)
 		if err == nil {
 			err = errors.Join(errors.New("it has started"), b.Close())
 		}
 		if stop(); !strings.Contains(err.Error(), expected) {
 			t.Fatalf("expected %q, found %v", expected, err)
+		}
+		if len(reasons) < 2 || !strings.Contains(errors.Join(reasons...).Error(), expected) || reasons[len(reasons)-1] != nil {
+			t.Errorf("expected to be told %q, and then that the wait is over, found %v", expected, reasons)
 		}
 
 		// Another broker of the site, or this one with a new disk.

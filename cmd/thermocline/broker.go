@@ -127,6 +127,7 @@ func runBroker(ctx context.Context, c config.Config, checkFiles func() error, ke
 	}
 	store, objects := p.metadata, p.objects
 	o := broker.Options{Config: c, Metadata: store, Uploads: objects.Uploads, Cold: objects.Cold, Certs: keeper, Logger: log, CheckFiles: checkFiles}
+	o.Waiting = next.noteWaiting
 	if p.member != nil {
 		o.Etcd, o.DatabaseSize = p.member, p.member.Space
 	}

@@ -32,7 +32,11 @@ type successor struct {
 	why     atomic.Pointer[error]
 	// member is the embedded etcd's, from its start on.
 	member atomic.Pointer[embedded.Node]
+	// waiting is why the start waits for the store, if it does.
+	waiting atomic.Pointer[error]
 }
+
+func (s *successor) noteWaiting(reason error) { s.waiting.Store(&reason) }
 
 // ready is why this process is about to go, nil while it is not.
 func (s *successor) ready() error {
@@ -64,6 +68,9 @@ func (s *successor) starting() error {
 		default:
 			return fmt.Errorf("starting: waiting for the embedded etcd: %s", member.Waiting())
 		}
+	}
+	if reason := s.waiting.Load(); reason != nil && *reason != nil {
+		return fmt.Errorf("starting: %w", *reason)
 	}
 	return errors.New("starting")
 }

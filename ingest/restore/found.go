@@ -34,6 +34,13 @@ const (
 // would take its member of the embedded etcd along, and the others would not learn why.
 // It waits for a store that is away as well. When ctx ends the error says what for.
 func Found(ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger) (metadata.ClusterInfo, error) {
+	return FoundReporting(ctx, store, meta, proposed, log, func(error) {})
+}
+
+// FoundReporting is Found, and tells waiting why it waits after each try.
+func FoundReporting(
+	ctx context.Context, store object.Store, meta metadata.Store, proposed metadata.ClusterInfo, log *slog.Logger, waiting func(error),
+) (metadata.ClusterInfo, error) {
 	tick := time.NewTicker(askAgain)
 	defer tick.Stop()
 	var said time.Time
@@ -44,6 +51,7 @@ func Found(ctx context.Context, store object.Store, meta metadata.Store, propose
 		if !lost && !errors.Is(err, object.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return info, err
 		}
+		waiting(err)
 		if time.Since(said) >= sayAgain {
 			if errors.Is(err, errStandby) {
 				log.Info("waiting for a promotion", "reason", err)
