@@ -59,8 +59,15 @@ func (l *look) run(ctx context.Context) error {
 	}
 
 	again.skip = skip
+	if err := again.findStart(ctx); err != nil {
+		return err
+	}
+
+	// The next look is due when it would be without the skip.
+	skip.bytes, skip.alone = again.bytes-l.bytes, l.start == l.view.HW
+	again.due, again.next = l.due, l.next
 	*l = again
-	return l.findStart(ctx)
+	return nil
 }
 
 // findStart looks at the store, then at the tail.
@@ -124,7 +131,7 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 		if x.FirstOffset >= held {
 			first, kept, l.due = held, true, l.now
 		} else if l.skip != nil && x.FirstOffset >= l.skip.extent {
-			first, kept, l.due = l.skip.from, true, l.now
+			first, kept = l.skip.from, true
 		} else if l.tooMuch(x.Bytes) {
 			l.lost, l.lostYoung = false, false
 		} else {

@@ -10,7 +10,12 @@ import (
 )
 
 // keptSkip is where skipped offsets begin, and where the extent begins that has their first batch.
-type keptSkip struct{ from, extent int64 }
+type keptSkip struct {
+	from, extent int64
+	// bytes stay only for its sake. alone tells that no record lies behind it.
+	bytes int64
+	alone bool
+}
 
 // trailingSkip returns the first skip between the last record that is to go and the new log start, or nil.
 //
@@ -69,8 +74,13 @@ func (l *look) lastExtentBefore(ctx context.Context, end int64) (last *extentEnd
 
 	var failed error
 	err := l.store.EachExtent(ctx, l.stored(), end-1, func(x *index.Extent) bool {
-		if !x.Lost && x.FirstOffset < end {
-			last = &extentEnd{first: x.FirstOffset, skipFrom: -1}
+		if x.Lost || x.FirstOffset >= end {
+			return false
+		}
+
+		// A skip begins a leader epoch, and so an extent. If that has a timestamp, a record lies behind it, and nothing needs to be read.
+		last = &extentEnd{first: x.FirstOffset, skipFrom: -1, hasRecords: l.dated(x.MaxTimestamp)}
+		if !last.hasRecords {
 			failed = l.store.EachBatch(ctx, x, note)
 		}
 		return false

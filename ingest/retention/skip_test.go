@@ -1,12 +1,16 @@
 package retention
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
 	"thermocline/tiering/object/faulty"
+	"thermocline/wal/batch"
 	"thermocline/wal/shard"
 )
 
@@ -39,28 +43,25 @@ func (w *world) play(k partition.Key, history string) {
 
 // lookAfterALoss has yet to run.
 func (w *world) lookAfterALoss(k partition.Key, store *index.Reader) *look {
-	v, _ := w.set.View(k)
-	v.Epoch = int32(shard.FirstTerm(1))
+	v, _ := afterALoss{w}.View(k)
 	return &look{store: store, limits: w.limits[k.Topic], now: w.unix(), view: &v, measure: true}
 }
 
 func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 	for history, want := range map[string]int64{
 		"r|s|+":       1,
-		"rs|+":        1,
 		"r|t|+":       1,
 		"r|s|s|+":     1,
-		"rss|+":       1,
+		"r|ss|+":      1,
 		"r|s|+r":      1,
 		"r|s|+r|":     1,
 		"r|s|m|+":     1,
 		"r|sm|+":      1,
-		"rs+r|":       1,
 		"r|s+r|":      1,
 		"s|+":         0,
 		"r|s|r|+":     skipped + 2,
 		"r|s|r|+r":    skipped + 2,
-		"rsrs|+":      skipped + 2,
+		"r|sr|s|+":    skipped + 2,
 		"r|s|r|s|+r|": skipped + 2,
 	} {
 		w, k := newWorld(t, 1), key(1, 0)
@@ -97,7 +98,7 @@ func TestASkipOutlastsALimitOfBytes(t *testing.T) {
 func TestASkipStaysWithAYoungerRecordOfItsExtent(t *testing.T) {
 	w, k := newWorld(t, 1), key(1, 0)
 	w.create(k, Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1})
-	w.play(k, "rs")
+	w.play(k, "r|s")
 	w.write(k, 100, w.unix()+ms(day))
 	w.write(k, 100, w.unix()+ms(100*day))
 	w.seal()
@@ -134,4 +135,66 @@ func TestAnOutageDoesNotPassForALogWithoutASkip(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAKeptSkipMakesNoLookDueBeforeTheRecordBehindItDoes(t *testing.T) {
+	for _, limits := range []Limits{{Age: ms(time.Hour), Bytes: -1, Ahead: -1}, {Age: -1, Bytes: 1, Ahead: -1}} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, limits)
+		w.play(k, "r|s|+")
+
+		worker := &worker{o: Options{Shard: afterALoss{w}, Store: w.reader, Stats: &w.stats, Now: w.now, Limits: w.limitsOf}}
+		expectLooks := func(when string, want int64) {
+			w.stats.Looks.Store(0)
+			for range 3 {
+				w.pass(10 * time.Minute)
+				if err := worker.pass(t.Context(), true); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if looks := w.stats.Looks.Load(); looks != want {
+				t.Errorf("%+v, %s: expected %d looks, found %d", limits, when, want, looks)
+			}
+		}
+
+		expectLooks("with only the skip", 1)
+		w.play(k, "r|")
+		expectLooks("with a record behind it", 1)
+
+		w.play(k, "+r|")
+		expectLooks("when that goes", 1)
+		if v, _ := w.set.View(k); v.LogStart != skipped+2 {
+			t.Errorf("%+v: expected the log to begin at the last record, found %d", limits, v.LogStart)
+		}
+	}
+}
+
+// afterALoss gives the partitions the leader epoch of a restored cluster.
+type afterALoss struct{ *world }
+
+// View implements Shard.
+func (a afterALoss) View(k partition.Key) (partition.View, bool) {
+	v, found := a.set.View(k)
+	v.Epoch = int32(shard.FirstTerm(1))
+	return v, found
+}
+
+func TestRecordsThatExpireAfterALossAreNotRead(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: day.Milliseconds(), Bytes: -1, Ahead: -1})
+	w.play(k, "r|r|+")
+
+	l := w.lookAfterALoss(k, w.reader)
+	l.store = unread{w.reader}
+	if err := l.run(t.Context()); err != nil || l.start != 2 {
+		t.Errorf("expected the log to begin at 2, found %d, %v", l.start, err)
+	}
+}
+
+// unread has only the directory.
+type unread struct{ *index.Reader }
+
+// EachBatch implements Store.
+func (unread) EachBatch(context.Context, *index.Extent, func(batch.Batch) bool) error {
+	return errors.New("an extent was read")
 }

@@ -249,12 +249,19 @@ func (w *worker) look(ctx context.Context, b *partition.Bounds, t table) (*look,
 // again says when to look at the partition next. What is written to all the time
 // goes a share at a time.
 func (l *look) again() next {
+	if l.skip != nil && l.skip.alone {
+		return next{at: l.now + aloneFor, bytes: l.bytes + 1}
+	}
+
 	n := next{at: l.due, bytes: never}
 	if l.limits.Age >= 0 {
 		n.at = max(n.at, l.now+l.limits.Age/share)
 	}
 	if l.limits.Bytes >= 0 {
 		n.bytes = l.limits.Bytes + max(l.next, l.limits.Bytes/share)
+		if l.skip != nil {
+			n.bytes += l.skip.bytes
+		}
 	}
 	return n
 }
