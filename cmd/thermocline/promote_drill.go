@@ -555,6 +555,9 @@ func (d *drilled) readSchemas(ctx context.Context, store object.Store, log *slog
 	}))
 }
 
+// tablesAtOnce bounds the tables that the drill reads side by side.
+const tablesAtOnce = 8
+
 // readTables reads the tables that outlive their topics, since a restore cannot write those again.
 func (d *drilled) readTables(ctx context.Context, store object.Store, topics []*metadata.Topic, partitions []restore.Returning) {
 	bucket := tables.Bucket{Store: store, Cluster: d.Cluster}
@@ -563,14 +566,23 @@ func (d *drilled) readTables(ctx context.Context, store object.Store, topics []*
 		trimmed[p.Topic] = trimmed[p.Topic] || p.Start > 0
 	}
 
-	d.Tables = 0
-	for _, t := range topics {
-		if !settings.TableOf(t.Config).Outlives() {
-			continue
-		}
+	outliving := slices.DeleteFunc(slices.Clone(topics), func(t *metadata.Topic) bool { return !settings.TableOf(t.Config).Outlives() })
+	failures := make([]error, len(outliving))
 
+	var g errgroup.Group
+	g.SetLimit(tablesAtOnce)
+	for i, t := range outliving {
+		g.Go(func() error {
+			failures[i] = bucket.Check(ctx, t, d.Sampled)
+			return nil
+		})
+	}
+	_ = g.Wait() // Each table has its own failure.
+
+	d.Tables = 0
+	for i, t := range outliving {
 		// A new table may not have been copied yet. That loses nothing while its topic has all records.
-		err := bucket.Check(ctx, t, d.Sampled)
+		err := failures[i]
 		if errors.Is(err, tables.ErrNoTable) && !trimmed[t.Name] {
 			continue
 		}
