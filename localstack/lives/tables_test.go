@@ -335,6 +335,36 @@ func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
 	})
 }
 
+// The time is simulated. Records that come during a round wait for the next.
+func TestTheSweepOfManyTablesIsSpreadOverRounds(t *testing.T) {
+	inScene(t, func(s scene) {
+		const count = 400
+		s.must(s.round(restore.CopyOptions{}))
+		for n := range count {
+			deleted := &metadata.Topic{Name: fmt.Sprint("rows", n), ID: metadata.TopicID{1}}
+			s.to.write(tables.Bucket{Cluster: clusterID}.Prefix(deleted)+"data/0000000001-a.parquet", []byte("rows"))
+		}
+		s.grow(1)
+
+		distant := faulty.New(s.to.Store, 1)
+		distant.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond})
+		step, stop := s.followInSteps(restore.CopyOptions{To: distant})
+		defer stop()
+
+		for round, before := 1, count; before > 0; round++ {
+			left := len(keysIn(s.to, string(format.FolderTables)))
+			if swept := before - left; swept == 0 || swept > count/2 {
+				s.failf("expected round %d to sweep a part of %d tables, found that it left %d", round, before, left)
+			}
+
+			before = left
+			if s.grow(1); !step() {
+				s.failf("expected round %d to succeed", round+1)
+			}
+		}
+	})
+}
+
 func TestACopyOfACopyMissesAWholeTable(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.addRows(s.createTable())

@@ -299,18 +299,32 @@ func (b Bucket) tableOf(key string) (prefix string, _ metadata.TopicID, ours boo
 // wanted are the prefixes of the tables that there were at that time, or are now.
 func (b Bucket) SweepBackups(ctx context.Context, since int64, wanted []string) error {
 	return b.eachTable(ctx, func(prefix string, _ metadata.TopicID, _ object.Info) error {
-		versions, err := b.backups(ctx, prefix)
-		if err != nil {
+		return b.SweepBackup(ctx, prefix, since, slices.Contains(wanted, prefix))
+	})
+}
+
+// SweepBackup is SweepBackups for one table.
+func (b Bucket) SweepBackup(ctx context.Context, prefix string, since int64, wanted bool) error {
+	versions, err := b.backups(ctx, prefix)
+	if err != nil {
+		return err
+	}
+
+	for {
+		err := versions.expire(ctx, since, wanted)
+		if !versions.passOver(err) {
 			return err
 		}
+	}
+}
 
-		for {
-			err := versions.expire(ctx, since, slices.Contains(wanted, prefix))
-			if !versions.passOver(err) {
-				return err
-			}
-		}
+// Prefixes lists those of all tables in the store.
+func (b Bucket) Prefixes(ctx context.Context) (all []string, _ error) {
+	err := b.eachTable(ctx, func(prefix string, _ metadata.TopicID, _ object.Info) error {
+		all = append(all, prefix)
+		return nil
 	})
+	return all, err
 }
 
 // backups are the metadata files of one table, the oldest first.

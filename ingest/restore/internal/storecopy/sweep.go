@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/tiering"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -24,7 +25,7 @@ const (
 	exactFor = archive.ExactInCopy
 	// jumpLeast is the smallest step that counts as a jump of the source's clock. It is above a running cluster's pauses between checkpoints.
 	jumpLeast = 30 * time.Minute
-	// sweepFor is the time after which a round of Follow sweeps no further shard.
+	// sweepFor is the time after which a round of Follow sweeps no further shard or table.
 	sweepFor = 2 * time.Second
 )
 
@@ -38,9 +39,14 @@ type sweeper struct {
 	snapshots map[format.Name]bool
 	// left are the shards that the sweep has not come to.
 	left []uint32
+	// tables are the prefixes of those that it has not come to.
+	tables []string
 	// failed tells that no sweep has ended well since one has failed, and incomplete that the current one has failed.
 	failed, incomplete bool
 }
+
+// underWay tells that a sweep has work left for the next round.
+func (s *sweeper) underWay() bool { return len(s.left)+len(s.tables) > 0 }
 
 // errNotSwept means that a round has copied all, and has failed afterwards.
 var errNotSwept = errors.New("the copy is up to date, but keeps what is older than --keep, erased records too")
@@ -50,11 +56,11 @@ var errNotSwept = errors.New("the copy is up to date, but keeps what is older th
 func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 	began := time.Now()
 	due := newCheckpoint && began.Sub(c.sweeper.last) >= min(sweepEvery, c.o.Keep/sweepsPerKeep)
-	if !due && len(c.sweeper.left) == 0 {
+	if !due && !c.sweeper.underWay() {
 		return nil
 	}
 
-	if len(c.sweeper.left) == 0 {
+	if !c.sweeper.underWay() {
 		c.sweeper.incomplete = false
 	}
 	if err := c.sweepOn(ctx, began); err != nil {
@@ -62,7 +68,7 @@ func (c *Copier) sweep(ctx context.Context, newCheckpoint bool) error {
 		return err
 	}
 
-	if len(c.sweeper.left) == 0 {
+	if !c.sweeper.underWay() {
 		c.sweeper.failed = c.sweeper.incomplete
 	}
 	return nil
@@ -93,22 +99,30 @@ func (c *Copier) sweepAndRecord(ctx context.Context, newCheckpoint bool) error {
 	return cmp.Or(swept, err)
 }
 
-// sweepOn begins a sweep, or goes on with the shards that the last round has left.
+// sweepOn begins a sweep, or goes on with the tables and shards that the last round has left.
 func (c *Copier) sweepOn(ctx context.Context, began time.Time) error {
 	kept, err := c.readHeads(ctx)
 	if err != nil {
 		return fmt.Errorf("the destination %s: %w", c.o.To, err)
 	}
-	if len(c.sweeper.left) == 0 {
+	if !c.sweeper.underWay() {
 		c.sweeper.last = began
 		if kept, err = c.expire(ctx, kept); err != nil {
 			return err
 		}
 		c.sweeper.plan(kept, c.state.Newest())
 
-		if err := c.sweepTables(ctx, kept); err != nil {
-			return fmt.Errorf("deleting what has expired of the tables in the destination: %w", err)
+		if c.sweeper.tables, err = (tables.Bucket{Store: c.o.To, Cluster: c.cluster}).Prefixes(ctx); err != nil {
+			return fmt.Errorf("the destination %s: %w", c.o.To, err)
 		}
+	}
+
+	// The next rounds take the rest, so that new records do not wait.
+	pauses := func() bool { return c.following && time.Since(began) >= sweepFor }
+
+	if err := c.sweepTables(ctx, kept, pauses); err != nil {
+		c.sweeper.tables = nil
+		return fmt.Errorf("deleting what has expired of the tables in the destination: %w", err)
 	}
 
 	// One shard at a time, so that only its names are in memory.
@@ -120,8 +134,7 @@ func (c *Copier) sweepOn(ctx context.Context, began time.Time) error {
 			return fmt.Errorf("deleting what has expired of shard %d in the destination: %w", id, err)
 		}
 
-		// The next rounds take the other shards, so that new records do not wait.
-		if c.following && time.Since(began) >= sweepFor {
+		if pauses() {
 			break
 		}
 	}

@@ -272,8 +272,12 @@ func explainTable(ctx context.Context, r *round, backup *tables.Backup, loss err
 	return loss
 }
 
-// sweepTables deletes the versions and the tables that no kept checkpoint needs.
-func (c *Copier) sweepTables(ctx context.Context, kept []*format.Cut) error {
+// sweepTables deletes the versions and the tables that no kept checkpoint needs. It goes through the tables that are left, until it is to pause.
+func (c *Copier) sweepTables(ctx context.Context, kept []*format.Cut, pauses func() bool) error {
+	if len(c.sweeper.tables) == 0 {
+		return nil
+	}
+
 	var wanted []string
 	for _, head := range slices.Compact([]*format.Cut{kept[0], kept[len(kept)-1]}) {
 		cut, err := archive.ReadCut(ctx, c.o.To, c.cluster, head.Number)
@@ -289,7 +293,19 @@ func (c *Copier) sweepTables(ctx context.Context, kept []*format.Cut) error {
 
 	copied := tables.Bucket{Store: guarded{c.o.To, c}, Cluster: c.cluster}
 	since := min(kept[0].UnixMilli, kept[len(kept)-1].UnixMilli-c.recentMilli())
-	return copied.SweepBackups(ctx, since, wanted)
+
+	g, within := errgroup.WithContext(ctx)
+	g.SetLimit(c.o.Parallel)
+	for len(c.sweeper.tables) > 0 && within.Err() == nil {
+		prefix := c.sweeper.tables[0]
+		c.sweeper.tables = c.sweeper.tables[1:]
+		g.Go(func() error { return copied.SweepBackup(within, prefix, since, slices.Contains(wanted, prefix)) })
+
+		if pauses() {
+			break
+		}
+	}
+	return cmp.Or(g.Wait(), ctx.Err())
 }
 
 // guarded is the copy, in which nothing is deleted once it has become a cluster's store.
