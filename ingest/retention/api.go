@@ -74,8 +74,8 @@ const (
 	aheadMax = 24 * 60 * 60 * 1000
 	// waitMax is how long beyond its retention an extent waits for a table, in milliseconds.
 	waitMax = 7 * 24 * 60 * 60 * 1000
-	// aloneFor is the pause between two looks at a partition that has only a skip, and does not grow. Compaction could hide its growth.
-	aloneFor = 24 * 60 * 60 * 1000
+	// emptyFor is the pause between two looks at a partition that has only a hole, and does not grow. Compaction could hide its growth.
+	emptyFor = 24 * 60 * 60 * 1000
 	// share of its retention, by age and by size, is what goes of a busy partition
 	// at once: sixteen looks for all that it ever holds.
 	share = 16

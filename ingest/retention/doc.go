@@ -28,7 +28,7 @@
 // retention and the time that a timestamp may be ahead. That holds for a segment that a run lacks too, if the
 // partition has a gap there. What lies before that gap goes as usual.
 //
-// Offsets that were skipped after a loss go only with the first record behind them.
+// Offsets that compaction has emptied, or that were skipped after a loss, go only with the first record behind them.
 //
 // A table that outlives its topic's records holds back the extents that it has not
 // finished, and the tail. That ends a week after their retention has, counted from when

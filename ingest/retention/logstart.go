@@ -31,8 +31,8 @@ type look struct {
 	// sure, until a move of the log start tells, be it to where it is.
 	measure, unmeasured bool
 	table
-	// skip, unless nil, stays although it has expired.
-	skip *keptSkip
+	// hole, unless nil, stays in the log.
+	hole *hole
 
 	// start is where the log is to begin. From there on it has bytes, of which the
 	// next to go by size are next, and the next to go by age at due (Unix ms).
@@ -46,26 +46,26 @@ type look struct {
 	beforeLost, freedBeforeLost int64
 }
 
-// run finds the start, and takes it back if nothing but skipped offsets would go last.
+// run finds the start, and takes it back to the end of the last record that goes.
 func (l *look) run(ctx context.Context) error {
 	again := *l
 	if err := l.findStart(ctx); err != nil || l.lost {
 		return err
 	}
 
-	skip, err := l.trailingSkip(ctx)
-	if skip == nil || err != nil {
+	h, err := l.holeBeforeStart(ctx)
+	if h == nil || err != nil {
 		return err
 	}
 
-	again.skip = skip
+	again.hole = h
 	if err := again.findStart(ctx); err != nil {
 		return err
 	}
 
-	// The next look is due when it would be without the skip.
-	skip.bytes, skip.alone = again.bytes-l.bytes, l.start == l.view.HW
-	again.due, again.next = l.due, l.next
+	// The next look is due when it would be without the hole.
+	h.bytes, h.last = again.bytes-l.bytes, l.start == l.view.HW
+	again.start, again.due, again.next = min(again.start, h.from), l.due, l.next
 	*l = again
 	return nil
 }
@@ -130,8 +130,8 @@ func (l *look) extents(ctx context.Context) (kept bool, err error) {
 		first := x.FirstOffset
 		if x.FirstOffset >= held {
 			first, kept, l.due = held, true, l.now
-		} else if l.skip != nil && x.FirstOffset >= l.skip.extent {
-			first, kept = l.skip.from, true
+		} else if l.hole != nil && x.FirstOffset >= l.hole.extent {
+			first, kept = l.hole.from, true
 		} else if l.tooMuch(x.Bytes) {
 			l.lost, l.lostYoung = false, false
 		} else {

@@ -249,8 +249,8 @@ func (w *worker) look(ctx context.Context, b *partition.Bounds, t table) (*look,
 // again says when to look at the partition next. What is written to all the time
 // goes a share at a time.
 func (l *look) again() next {
-	if l.skip != nil && l.skip.alone {
-		return next{at: l.now + aloneFor, bytes: l.bytes + 1}
+	if l.hole != nil && l.hole.last {
+		return next{at: l.now + emptyFor, bytes: l.bytes + 1}
 	}
 
 	n := next{at: l.due, bytes: never}
@@ -259,8 +259,8 @@ func (l *look) again() next {
 	}
 	if l.limits.Bytes >= 0 {
 		n.bytes = l.limits.Bytes + max(l.next, l.limits.Bytes/share)
-		if l.skip != nil {
-			n.bytes += l.skip.bytes
+		if l.hole != nil {
+			n.bytes += l.hole.bytes
 		}
 	}
 	return n

@@ -3,12 +3,15 @@ package retention
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"thermocline/index"
 	"thermocline/ingest/partition"
+	"thermocline/tiering"
+	"thermocline/tiering/format"
 	"thermocline/tiering/object/faulty"
 	"thermocline/wal/batch"
 	"thermocline/wal/shard"
@@ -31,8 +34,9 @@ func (w *world) play(k partition.Key, history string) {
 				}
 			}
 		case 'm':
-			w.must(&partition.BeginTransaction{Key: k, ProducerID: 7, Number: 1})
-			w.must(&partition.EndTransaction{Key: k, ProducerID: 7, Number: 1, Partitions: 1})
+			number := uint64(v.LogEnd) + 1
+			w.must(&partition.BeginTransaction{Key: k, ProducerID: 7, Number: number})
+			w.must(&partition.EndTransaction{Key: k, ProducerID: 7, Number: number, Partitions: 1})
 		case '|':
 			w.seal()
 		case '+':
@@ -58,6 +62,9 @@ func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 		"r|s|m|+":     1,
 		"r|sm|+":      1,
 		"r|s+r|":      1,
+		"rs|+":        1,
+		"rm|+r|":      2,
+		"rm|m|+":      3,
 		"s|+":         0,
 		"r|s|r|+":     skipped + 2,
 		"r|s|r|+r":    skipped + 2,
@@ -197,4 +204,59 @@ type unread struct{ *index.Reader }
 // EachBatch implements Store.
 func (unread) EachBatch(context.Context, *index.Extent, func(batch.Batch) bool) error {
 	return errors.New("an extent was read")
+}
+
+func TestTheLogBeginsBehindTheLastRecordThatExpiresInACompactedPartition(t *testing.T) {
+	// o is an old record, y a young one, and x a record that compaction removes. The rest is as in play.
+	for history, want := range map[string]int64{
+		"xx|xy|":      0,
+		"xx|y|":       0,
+		"o|xx|y|":     1,
+		"o|o|x|x|xy|": 2,
+		"oxxy|":       1,
+		"ox|xy|":      1,
+		"om|+x|y|":    1,
+		"o|x|o|y|":    3,
+		"o|x|o|x|x|":  3,
+	} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+
+		var removed []int64
+		for _, step := range history {
+			v, _ := w.set.View(k)
+			switch step {
+			case 'o':
+				w.write(k, 100, w.unix()-ms(2*day))
+			case 'x':
+				removed = append(removed, v.LogEnd)
+				w.write(k, 100, w.unix())
+			case 'y':
+				w.write(k, 100, w.unix())
+			default:
+				w.play(k, string(step))
+			}
+		}
+
+		filter := func(b batch.Batch) (batch.Batch, error) {
+			if slices.Contains(removed, b.BaseOffset()) {
+				return nil, nil
+			}
+			return b, nil
+		}
+		v, _ := w.set.View(k)
+		if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: v.LogEnd, Filter: filter}}); err != nil {
+			t.Fatal(err)
+		}
+
+		for range 2 {
+			v, _ := w.set.View(k)
+			v.CleanedTo = v.LogEnd
+			l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+			if err := l.run(t.Context()); err != nil || l.start != want {
+				t.Errorf("%s: expected the log to begin at %d, found %d, %v", history, want, l.start, err)
+			}
+			w.must(&partition.MoveLogStarts{Starts: []partition.LogStart{{Ref: v.Ref, Offset: l.start, Freed: l.freed}}})
+		}
+	}
 }

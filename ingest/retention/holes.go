@@ -1,0 +1,96 @@
+package retention
+
+import (
+	"cmp"
+	"context"
+
+	"thermocline/index"
+	"thermocline/ingest/partition"
+	"thermocline/wal/batch"
+)
+
+// hole is the offsets between the last record that goes and the first batch that stays. Compaction or a loss has left them empty.
+type hole struct {
+	// from is the first of them, and extent is where the extent begins that has it.
+	from, extent int64
+	// bytes stay only for its sake. last tells that no record lies behind it.
+	bytes int64
+	last  bool
+}
+
+// holeBeforeStart returns the one that ends at the new log start, or nil.
+//
+// Say that a group has read offsets 0 to 4, which expire. A failover has skipped from 5 to 1000, or compaction has removed those.
+// If the log began at 1000, the commit 5 would be out of range, and a reset to the end would pass over records that are there.
+func (l *look) holeBeforeStart(ctx context.Context) (*hole, error) {
+	v := l.view
+	if !v.MayHaveSkips() && !v.MayHaveGaps() || l.start > v.TieredEnd {
+		return nil, nil
+	}
+
+	h := &hole{from: l.start, extent: l.start}
+	var markers int64
+	for found := false; !found && h.from > v.LogStart; {
+		last, err := l.extentBefore(ctx, h.from)
+		if err != nil {
+			return nil, err
+		}
+
+		found = last.recordsEnd >= 0
+		markers += last.markers
+		if last.recordsEnd < h.from {
+			h.from, h.extent = max(last.first, last.recordsEnd, v.LogStart), last.first
+		}
+	}
+
+	if h.from+markers == l.start { // No offset is empty.
+		return nil, nil
+	}
+	return h, nil
+}
+
+// extentEnd says how an extent ends before some offset.
+type extentEnd struct {
+	// first is where it begins. recordsEnd is the offset behind its last record, or -1.
+	first, recordsEnd int64
+	// markers counts those of transactions behind that record.
+	markers int64
+}
+
+// extentBefore describes the extent that has the offset before end. If there is none, that is an empty one from offset 0 on.
+func (l *look) extentBefore(ctx context.Context, end int64) (extentEnd, error) {
+	last := extentEnd{recordsEnd: -1}
+	note := func(b batch.Batch) (more bool) {
+		_, isSkip := partition.ReadSkip(b)
+		switch {
+		case b.BaseOffset() >= end:
+			return false
+		case isSkip, b.Count() == 0, b.LastOffset() < l.view.LogStart:
+		case b.IsControl():
+			last.markers++
+		default:
+			last.recordsEnd, last.markers = min(b.LastOffset()+1, end), 0
+		}
+		return true
+	}
+
+	var failed error
+	err := l.store.EachExtent(ctx, l.stored(), end-1, func(x *index.Extent) bool {
+		switch {
+		case x.FirstOffset >= end:
+		case x.Lost, l.isDense(x, end):
+			last.recordsEnd = end
+		default:
+			last.first = x.FirstOffset
+			failed = l.store.EachBatch(ctx, x, note)
+		}
+		return false
+	})
+	return last, cmp.Or(err, failed)
+}
+
+// isDense tells, without a read, that an extent has records up to an offset. A skip begins a leader epoch, and so an extent,
+// and has no timestamp. In a mirrored log its first batches may follow records, which shows in more offsets than bytes.
+func (l *look) isDense(x *index.Extent, end int64) bool {
+	return !l.view.MayHaveGaps() && l.dated(x.MaxTimestamp) && end-x.FirstOffset <= x.Bytes
+}
