@@ -70,6 +70,40 @@ func (s *schemas) checkID(ctx context.Context, theirs client.Version) error {
 		theirs.ID, places[0].Subject, avoidConflict))
 }
 
+// compareLeftOut fails if a reference to a subject that is left out means another schema here. The records of the schema
+// that has it would be decoded with that. A version that either registry lacks is for the import to refuse.
+func (s *schemas) compareLeftOut(ctx context.Context, references []schema.Reference, seen map[schema.Reference]bool) error {
+	for _, r := range references {
+		if s.subjects.has(r.Subject) || seen[r] {
+			continue
+		}
+		seen[r] = true
+
+		path := versionPath(schema.Place{Subject: r.Subject, Version: r.Version}) + "?deleted=true"
+		theirs, theirErr := s.source.Get(ctx, path)
+		ours, ourErr := s.target.Get(ctx, path)
+		if err := cmp.Or(orNone(theirErr), orNone(ourErr)); err != nil {
+			return fmt.Errorf("comparing version %d of subject %s, which it refers to: %w", r.Version, r.Subject, err)
+		}
+		if theirErr != nil || ourErr != nil {
+			continue
+		}
+
+		equal, err := s.sameSchema(ctx, r.Subject, theirs, ours)
+		if err == nil && !equal {
+			err = stuck(fmt.Sprintf("it refers to version %d of subject %s, which is left out, and is another schema here. Its records would be decoded wrongly: "+
+				"to go on without it, name its own subject in --exclude-subjects too", r.Version, r.Subject))
+		}
+		if err == nil {
+			err = s.compareLeftOut(ctx, theirs.References, seen)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // sameSchema compares the source's schema with a version that the target has in subject.
 func (s *schemas) sameSchema(ctx context.Context, subject string, theirs, ours client.Version) (bool, error) {
 	if sameText(theirs.Schema, ours.Schema) {

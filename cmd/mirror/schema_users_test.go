@@ -105,6 +105,36 @@ func TestALaterStageLeavesAMovedSubjectToItsOwners(t *testing.T) {
 	}
 }
 
+func TestAReferenceToASubjectThatIsLeftOutMustMeanTheSameHere(t *testing.T) {
+	record := func(name, field, kind, references string) string {
+		return fmt.Sprintf(`{"schema":"{\"type\":\"record\",\"name\":\"%s\",\"fields\":[{\"name\":\"%s\",\"type\":\"%s\"}]}","references":[%s]}`, name, field, kind, references)
+	}
+
+	for field, refusal := range map[string]string{"phone": "", "email": "version 1 of subject contact, which is left out"} {
+		m := newMigration(t, nil)
+		must(t, m.subjects.exclude.Set("contact|customer"))
+
+		for registry, field := range map[testRegistry]string{m.source: "phone", m.target: field} {
+			registry.expect("POST /subjects/contact/versions "+record("Contact", field, "string", ""), "")
+			registry.expect("POST /subjects/customer/versions "+record("Customer", "contact", "Contact", `{"name":"Contact","subject":"contact","version":1}`), "")
+		}
+		m.source.expect("POST /subjects/order/versions "+record("Order", "by", "Customer", `{"name":"Customer","subject":"customer","version":1}`), "")
+
+		m.expect(m.start(false), refusal)
+		m.expect(m.start(true), refusal)
+	}
+}
+
+func TestAProtobufSchemaWhoseDescriptorIsRefusedIsCopiedWithAWarning(t *testing.T) {
+	m := newMigration(t, nil)
+	m.source.expect(`POST /subjects/a/versions {"schemaType":"PROTOBUF","schema":"syntax = \"proto3\"; message M { map<string, string> m = 1; }"}`, "")
+	m.source.Client = m.source.failingFor("format=serialized", `{"error_code":40301,"message":"denied"}`, http.StatusForbidden)
+
+	if m.expect(m.start(false), ""); !strings.Contains(m.said.String(), "is copied as text") {
+		t.Errorf("expected a warning, found %q", &m.said)
+	}
+}
+
 // Each stage names only its own application.
 func TestALaterStageSparesTheSubjectOfATopicThatItLeavesOut(t *testing.T) {
 	t.Parallel()

@@ -325,6 +325,10 @@ func (s *schemas) copyVersion(ctx context.Context, v client.Version, others map[
 		}
 	}
 
+	if err := s.compareLeftOut(ctx, v.References, map[schema.Reference]bool{}); err != nil {
+		return err
+	}
+
 	ours, err := s.target.Get(ctx, versionPath(placeOf(v))+"?deleted=true")
 	switch {
 	case err == nil:
@@ -395,21 +399,32 @@ func (s *schemas) asRegistered(ctx context.Context, v client.Version) (string, e
 		serialized, err = s.source.Get(ctx, versionPath(placeOf(v))+"?deleted=true&format=serialized")
 		return err
 	})
-	if schema.CodeOf(refusal) != 0 { // Not every registry has that format. Its text is all that it goes by then.
-		return v.Text, nil
-	}
-	if err := cmp.Or(err, refusal); err != nil { // An import is for good, so it waits for the registry's own response.
+	switch {
+	case err != nil: // An import is for good, so it waits for a response.
 		return "", fmt.Errorf("reading its descriptor: %w", err)
+	case schema.CodeOf(refusal) != 0: // Not every registry has that format.
+		return s.asText(v, refusal), nil
+	case refusal != nil:
+		return "", stuck(fmt.Sprintf("reading its descriptor: %v. Let the proxy pass format=serialized, or name the subject in --exclude-subjects", refusal))
 	}
 
 	parsed, err := s.target.Parse(ctx, serialized.Schema)
 	switch {
 	case orNone(err) != nil && schema.CodeOf(err).Status() != http.StatusUnprocessableEntity:
 		return "", fmt.Errorf("reading what it refers to: %w", err)
+	case err != nil && orNone(err) != nil:
+		return s.asText(v, err), nil
 	case err != nil, parsed.Text() != v.Text:
 		return v.Text, nil
 	}
 	return serialized.Text, nil
+}
+
+// asText returns the text of a version whose descriptor is not to be had, and warns of that.
+func (s *schemas) asText(v client.Version, why error) string {
+	s.tell("warning: version %d of subject %s is copied as text, since the source gives no descriptor. "+
+		"If it was registered as one, records of a message that is nested beside a map may not decode here: %.200v", v.Version, v.Subject, why)
+	return v.Text
 }
 
 // withAdvice adds how to go on if the target cannot read a schema, or has given its id to another.

@@ -75,7 +75,7 @@ func (a *Address) Open(c *cli.Cluster) (*Client, error) {
 	transport.TLSClientConfig = secure
 	transport.MaxIdleConnsPerHost = 16
 	transport.HTTP2 = &http.HTTP2Config{SendPingTimeout: requestWithin} // A time-out alone does not end a dead connection.
-	cl := &Client{flag: a.flag, security: &c.Security, http: &http.Client{Transport: transport, Timeout: requestWithin}}
+	cl := &Client{flag: a.flag, security: &c.Security, http: &http.Client{Transport: transport, Timeout: requestWithin, CheckRedirect: keepsMethod}}
 
 	for addr := range strings.SplitSeq(cmp.Or(a.URLs, c.Bootstrap), ",") {
 		addr = strings.TrimSpace(addr)
@@ -91,6 +91,15 @@ func (a *Address) Open(c *cli.Cluster) (*Client, error) {
 		cl.urls = append(cl.urls, base)
 	}
 	return cl, nil
+}
+
+// keepsMethod does not follow a redirect that makes a GET of a write, since its response would pass for a success.
+func keepsMethod(next *http.Request, via []*http.Request) error {
+	const redirectsMax = 10 // the library's own limit
+	if next.Method != via[0].Method || len(via) >= redirectsMax {
+		return http.ErrUseLastResponse
+	}
+	return nil
 }
 
 // Close ends its connections.

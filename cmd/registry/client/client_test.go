@@ -3,6 +3,7 @@ package client
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,30 @@ func (l limited) RoundTrip(*http.Request) (*http.Response, error) {
 		return &http.Response{StatusCode: http.StatusTooManyRequests, Body: io.NopCloser(strings.NewReader("slow down"))}, nil
 	}
 	return &http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("[]"))}, nil
+}
+
+func TestARedirectDoesNotPassForAWrite(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/moved" {
+			http.Redirect(w, r, "/moved", http.StatusMovedPermanently)
+		} else if _, err := io.WriteString(w, "{}"); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer server.Close()
+
+	c, err := (&Address{URLs: server.URL}).Open(&cli.Cluster{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	if err := c.Do(t.Context(), http.MethodGet, "/mode", nil, nil); err != nil {
+		t.Errorf("expected a read to follow the redirect, found %v", err)
+	}
+	if err := c.Do(t.Context(), http.MethodPut, "/mode", "IMPORT", nil); err == nil || !strings.Contains(err.Error(), "301") {
+		t.Errorf("expected the write to fail with the redirect, found %v", err)
+	}
 }
 
 func TestARequestOutlastsALimitThatCountsByTheMinute(t *testing.T) {
