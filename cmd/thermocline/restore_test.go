@@ -140,7 +140,7 @@ func TestATopicThatAClientHasMadeAnewIsComparedWithTheFormerOne(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, want := range []string{"with 3 partitions, and had 2", "thermocline topic alter seeded --config 'retention.ms=-1'\n"} {
+	for _, want := range []string{"with 3 partitions, and had 2", "former settings back: retention.ms=-1. "} {
 		if !strings.Contains(said.String(), want) {
 			t.Errorf("expected %q, found %q", want, &said)
 		}

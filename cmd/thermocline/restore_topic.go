@@ -224,13 +224,14 @@ func unlikeFormer(former *replay.Topic, hadPartitions, partitions int, inForce [
 		}
 	}
 
-	var flags string
+	// No command is offered, since the former retention may by now delete all of the records.
+	var list []string
 	for _, key := range slices.Sorted(maps.Keys(lacking)) {
-		flags += fmt.Sprintf(" --config '%s=%s'", key, strings.ReplaceAll(cli.Shown(lacking[key]), "'", `'\''`))
+		list = append(list, key+"="+cli.Shown(lacking[key]))
 	}
-	if flags != "" {
-		warnings = append(warnings, fmt.Sprintf("topic %[1]s exists, and does not get its former settings back. The brokers' defaults may delete records that it has kept. "+
-			"To set the former ones: thermocline topic alter %[1]s%[2]s", name, flags))
+	if len(list) > 0 {
+		warnings = append(warnings, fmt.Sprintf("topic %s exists, and does not get these former settings back: %s. The brokers' defaults may delete records that it has kept. "+
+			"Set those that you want with thermocline topic alter, but mind that a retention.ms or retention.bytes can delete the restored records at once", name, strings.Join(list, " ")))
 	}
 	return warnings
 }
