@@ -327,7 +327,6 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 	}
 	chosen := onlyPartitions(ends, topic, o.partitions)
 	p := &consumePlan{spans: map[int32]*span{}, bounded: o.untilEnd, emptyEnds: o.emptyEnds(cl)}
-	p.warning = heldBack(chosen, written)
 	from, err := resolve(ctx, cl, "--from", o.from, topic, starts, chosen)
 	if err := p.tolerate(err); err != nil {
 		return nil, err
@@ -336,6 +335,10 @@ func (o *consumeOptions) plan(ctx context.Context, cl *kgo.Client, topic string)
 	if err := p.tolerate(err); err != nil {
 		return nil, err
 	}
+	if o.to != "" && !isLatest(o.to) {
+		upTo(written, topic, to)
+	}
+	p.warning = errors.Join(p.warning, heldBack(chosen, written))
 	beyond := 0
 	for id, e := range chosen[topic] {
 		s := &span{start: max(from[id], starts[topic][id].Offset), end: -1}

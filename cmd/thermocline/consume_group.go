@@ -96,7 +96,7 @@ func (o *consumeOptions) runGroup(cmd *cobra.Command, c *cli.Cluster, asking *kg
 		return err
 	}
 	g.emptied = map[partitionOf]bool{}
-	if g.starts, g.ends, err = o.bounds(cmd.Context(), adm, topics); err != nil {
+	if g.starts, g.ends, err = o.bounds(cmd.Context(), adm, topics, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
 	opts, err := g.clientOptions(cmd.Context(), topics)
@@ -122,11 +122,18 @@ func notices(w io.Writer, quiet bool) func(string, ...any) {
 }
 
 // bounds tells where the topics begin and end now.
-func (o *consumeOptions) bounds(ctx context.Context, adm *kadm.Client, topics []string) (first, next map[partitionOf]int64, _ error) {
+func (o *consumeOptions) bounds(ctx context.Context, adm *kadm.Client, topics []string, said io.Writer) (first, next map[partitionOf]int64, _ error) {
+	var written kadm.ListedOffsets
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, topics...) })
+	if err == nil {
+		written, err = o.writtenEnds(ctx, adm, topics...)
+	}
 	if err == nil {
 		var ends kadm.ListedOffsets
 		if ends, err = o.ends(ctx, adm, topics...); err == nil {
+			if warning := heldBack(ends, written); warning != nil {
+				fmt.Fprintln(said, "warning:", warning)
+			}
 			return byPartition(starts), byPartition(ends), nil
 		}
 	}

@@ -9,13 +9,21 @@ import (
 	"thermocline/cmd/cli"
 )
 
-// writtenEnds returns a topic's high watermarks if all its committed records are asked for, and else nothing.
+// writtenEnds returns the high watermarks if committed records are read up to an end, and else nothing.
 // They must be listed before the last stable offsets, so that a record which arrives in between does not seem to be held back.
-func (o *consumeOptions) writtenEnds(ctx context.Context, adm *kadm.Client, topic string) (kadm.ListedOffsets, error) {
-	if o.isolation != readCommitted || !o.untilEnd || o.to != "" {
+func (o *consumeOptions) writtenEnds(ctx context.Context, adm *kadm.Client, topics ...string) (kadm.ListedOffsets, error) {
+	if o.isolation != readCommitted || !o.untilEnd {
 		return kadm.ListedOffsets{}, nil
 	}
-	return listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, topic) })
+	return listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, topics...) })
+}
+
+// upTo lowers a topic's ends to the offsets of --to.
+func upTo(written kadm.ListedOffsets, topic string, to map[int32]int64) {
+	for id, end := range written[topic] {
+		end.Offset = min(end.Offset, to[id])
+		written[topic][id] = end
+	}
 }
 
 // heldBack returns a warning if an open transaction hides the end of a partition. Other producers may have committed records behind it.

@@ -38,7 +38,12 @@ func TestAnExportThatEndsAtAnOpenTransactionSaysSo(t *testing.T) {
 	if said := warnings("--isolation read-committed"); !strings.Contains(said, "open transaction in 1 partition, 5 offsets before the end") {
 		t.Errorf("expected a warning, found %q", said)
 	}
-	if said := warnings("--isolation read-committed --partition 1") + warnings(""); said != "" {
+	for flags, offsets := range map[string]string{"--to end": "5", "--to offset:3": "3", "--group g": "5"} {
+		if said := warnings("--isolation read-committed " + flags); !strings.Contains(said, offsets+" offsets before the end") {
+			t.Errorf("%s: expected a warning of %s offsets, found %q", flags, offsets, said)
+		}
+	}
+	if said := warnings("--isolation read-committed --partition 1") + warnings("--isolation read-committed --to offset:0") + warnings(""); said != "" {
 		t.Errorf("expected no warning where nothing is left out, found %q", said)
 	}
 

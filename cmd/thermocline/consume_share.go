@@ -95,7 +95,7 @@ func (o *consumeOptions) runShareGroup(cmd *cobra.Command, c *cli.Cluster, adm g
 	if err != nil {
 		return err
 	}
-	s.starts, s.ends, err = o.bounds(ctx, adm.Client, topics)
+	s.starts, s.ends, err = o.bounds(ctx, adm.Client, topics, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
