@@ -18,13 +18,15 @@ type hole struct {
 	last  bool
 }
 
+func (l *look) mayHaveHoles() bool { return l.view.MayHaveSkips() || l.view.MayHaveGaps() }
+
 // holeBeforeStart returns the one that ends at the new log start, or nil.
 //
 // Say that a group has read offsets 0 to 4, which expire. A failover has skipped from 5 to 1000, or compaction has removed those.
 // If the log began at 1000, the commit 5 would be out of range, and a reset to the end would pass over records that are there.
 func (l *look) holeBeforeStart(ctx context.Context) (*hole, error) {
 	v := l.view
-	if !v.MayHaveSkips() && !v.MayHaveGaps() || l.start > v.TieredEnd {
+	if !l.mayHaveHoles() || l.start > v.TieredEnd {
 		return nil, nil
 	}
 
@@ -69,7 +71,7 @@ func (l *look) extentBefore(ctx context.Context, end int64) (extentEnd, error) {
 		case b.IsControl():
 			last.markers++
 		default:
-			last.recordsEnd, last.markers = min(b.LastOffset()+1, end), 0
+			last.recordsEnd, last.markers = min(lastRecordOf(b)+1, end), 0
 		}
 		return true
 	}
@@ -87,6 +89,23 @@ func (l *look) extentBefore(ctx context.Context, end int64) (extentEnd, error) {
 		return false
 	})
 	return last, cmp.Or(err, failed)
+}
+
+// lastRecordOf returns that record's offset. Compaction leaves a batch its last offset, also without the record.
+func lastRecordOf(b batch.Batch) int64 {
+	if b.BaseOffset()+int64(b.Count()) > b.LastOffset() {
+		return b.LastOffset()
+	}
+
+	var last int64
+	err := batch.Iterate(b, func(r batch.Record) bool {
+		last = b.BaseOffset() + int64(r.OffsetDelta)
+		return true
+	})
+	if err != nil { // A batch that cannot be read must expire all the same.
+		return b.LastOffset()
+	}
+	return last
 }
 
 // isDense tells, without a read, that an extent has records up to an offset. A skip begins a leader epoch, and so an extent,

@@ -260,3 +260,46 @@ func TestTheLogBeginsBehindTheLastRecordThatExpiresInACompactedPartition(t *test
 		}
 	}
 }
+
+// Offsets 0 to 3 are one batch, of which compaction leaves 0 and 1. Offset 4 is removed, and 5 is younger.
+func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
+	for _, firstRemoved := range []int64{2, 4} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+
+		old := w.unix() - ms(2*day)
+		w.write(k, 100, old, old, old, old)
+		w.play(k, "|r|")
+		w.write(k, 100, w.unix()-ms(day/2))
+		w.seal()
+
+		// As a purge does, this leaves the header of the first batch.
+		keep := func(kept func(offset int64) bool) {
+			filter := func(b batch.Batch) (batch.Batch, error) {
+				if b.BaseOffset() == 4 {
+					return nil, nil
+				}
+				return batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return kept(b.BaseOffset() + int64(r.OffsetDelta)) })
+			}
+
+			v, _ := w.set.View(k)
+			if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: v.LogEnd, Filter: filter}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		keep(func(offset int64) bool { return offset < firstRemoved || offset == 5 })
+
+		for _, want := range []int64{firstRemoved, 6} {
+			v, _ := w.set.View(k)
+			v.CleanedTo = v.LogEnd
+			l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+			if err := l.run(t.Context()); err != nil || l.start != want {
+				t.Fatalf("expected the log to begin at %d, found %d, %v", want, l.start, err)
+			}
+
+			w.must(&partition.MoveLogStarts{Starts: []partition.LogStart{{Ref: v.Ref, Offset: l.start, Freed: l.freed}}})
+			keep(func(offset int64) bool { return offset >= l.start })
+			w.pass(day * 3 / 4)
+		}
+	}
+}

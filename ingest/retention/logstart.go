@@ -207,7 +207,8 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 			return 0, false, nil
 		}
 		rest = max(rest, l.limits.MirrorEnded)
-		if x.MaxTimestamp < 0 { // so are all of its batches
+		// The extent in which the log begins may have nothing but the headers that a purge has left.
+		if x.MaxTimestamp < 0 && x.FirstOffset >= l.view.LogStart { // so are all of its batches
 			l.due = l.end(rest)
 			return x.FirstOffset, !l.tooOld(rest), nil
 		}
@@ -216,7 +217,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 	sound := false
 	err = l.store.EachBatch(ctx, x, func(b batch.Batch) bool {
 		sound = true
-		if b.LastOffset() < l.view.LogStart {
+		if b.LastOffset() < l.view.LogStart || b.Count() == 0 && l.mayHaveHoles() {
 			return true
 		}
 		t := b.MaxTimestamp()
