@@ -191,6 +191,9 @@ func (a *applied) renumber(p *part, end int64) {
 	old.tieredEnd, old.logEnd = end, end
 	a.graft(q)
 	next.standing = settled
+	if first, aborted := a.revival.firstAborted[old.ref]; aborted {
+		a.revival.noteAborted(next.ref, first)
+	}
 }
 
 // adopt commits a later segment, and notes what is open at its end. Its partitions that
