@@ -198,6 +198,7 @@ func (w *world) settleMigration() error {
 			}
 			w.write(len(w.flying))
 		}
+		w.rebalanceIfUnwatched()
 		for _, cl := range w.aliveClassics() {
 			for range 2 {
 				if !cl.wait {
@@ -211,6 +212,22 @@ func (w *world) settleMigration() error {
 		}
 	}
 	return w.settledMigration()
+}
+
+// rebalanceIfUnwatched starts a rebalance if a topic was deleted and no client of a classic group watches the topics.
+// That is the leader's job. But before version 9 of JoinGroup, a static leader that restarts is not told that it leads
+// (KIP-814). In Kafka too, its group then keeps the old assignment until something else causes a rebalance.
+func (w *world) rebalanceIfUnwatched() {
+	g := w.c.group("g")
+	if w.lost.Name == "" || g == nil || g.classic == nil {
+		return
+	}
+
+	for _, cl := range w.aliveClassics() {
+		if cl.id == g.classic.leader && !cl.leader && cl.phase == toBeat {
+			cl.phase = toJoin
+		}
+	}
 }
 
 // checkClassicBeliefs: what a member of the classic protocol has by its last
@@ -309,6 +326,7 @@ func TestRareMigrations(t *testing.T) {
 	for what, seed := range map[string]uint64{
 		"a topic is back in view, and an expression has not seen it yet": 1797553055357895765,
 		"two name a partition of a topic that the view lacks":            1797555300626525528,
+		"a topic is deleted while the static leader restarts":            1799514950790147620,
 	} {
 		if _, _, _, err := runMigration(seed, 500, Bugs{}); err != nil {
 			t.Errorf("%s: %v", what, err)
