@@ -70,6 +70,7 @@ type read struct {
 var (
 	errUnanswered = errors.New("the response leaves the partition out")
 	errReadFailed = errors.New("the broker responds with UNKNOWN_SERVER_ERROR, as when a read from its remote tier fails: see its log")
+	errChecksum   = stuck("its checksum does not match: that broker's file is damaged, so let another replica lead")
 	errZeroed     = stuck("expected a batch, found zeros: that broker's file is damaged, so let another replica lead")
 	errTrimmed    = errors.New("has just left the log")
 	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election, or when its disks come from a backup: " + startAnew)
@@ -183,8 +184,13 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 			return errOldFormat
 		case err != nil:
 			return err
-		case b.LastOffset() >= r.offset:
+		case b.LastOffset() < r.offset:
+		case b.CheckCRC() == nil:
 			r.batches = append(r.batches, b)
+		case len(r.batches) > 0: // The next fetch begins with the damaged batch.
+			return nil
+		default:
+			return fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), errChecksum)
 		}
 		rest = after
 	}

@@ -2,11 +2,15 @@ package mirror
 
 import (
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/wal/batch"
 )
 
 func TestAFailedReadInTheSourceIsTriedAgain(t *testing.T) {
@@ -25,6 +29,23 @@ func TestZerosAreNotTakenForAnOldFormat(t *testing.T) {
 
 	if err := new(read).take(&response); !errors.Is(err, errZeroed) {
 		t.Errorf("expected damage, found %v", err)
+	}
+}
+
+// Kafka sends its files unchecked. The target would refuse such a batch, and be taken for the one that is damaged.
+func TestAFlippedByteIsNamedWhereItIsRead(t *testing.T) {
+	response := kmsg.NewFetchResponseTopicPartition()
+	response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(5, 9, 0))
+	response.RecordBatches[len(response.RecordBatches)-8] ^= 1
+
+	before := new(read)
+	if err := before.take(&response); err != nil || len(before.batches) != 1 {
+		t.Errorf("expected the intact batch, found %d batches and %v", len(before.batches), err)
+	}
+
+	at := &read{offset: 5}
+	if err := at.take(&response); !errors.Is(err, errChecksum) || !strings.Contains(err.Error(), "offset 5") {
+		t.Errorf("expected damage at offset 5, found %v", err)
 	}
 }
 

@@ -174,6 +174,9 @@ func (c *Client) send(ctx context.Context, method, base, path string, body []byt
 		return refusal
 	case response.StatusCode == http.StatusTooManyRequests: // A proxy's limit has no error code of the registry.
 		return schema.Errorf(http.StatusTooManyRequests, "%s limits the rate of requests: %.100q", base, body)
+	case response.StatusCode/100 == 3:
+		location, _, _ := strings.Cut(response.Header.Get("Location"), "?") // A sign-in page's query may have a token.
+		return fmt.Errorf("expected a schema registry at %s, found the redirect %s to %.200q: give %s the registry's own address", base, response.Status, location, c.flag)
 	case response.StatusCode >= http.StatusInternalServerError && response.StatusCode != http.StatusNotImplemented:
 		return fmt.Errorf("%w at %s (%s names another address): found the response %s: %.100q", ErrNoResponse, base, c.flag, response.Status, body)
 	}

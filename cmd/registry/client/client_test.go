@@ -42,7 +42,7 @@ func TestARedirectDoesNotPassForAWrite(t *testing.T) {
 	if err := c.Do(t.Context(), http.MethodGet, "/mode", nil, nil); err != nil {
 		t.Errorf("expected a read to follow the redirect, found %v", err)
 	}
-	if err := c.Do(t.Context(), http.MethodPut, "/mode", "IMPORT", nil); err == nil || !strings.Contains(err.Error(), "301") {
+	if err := c.Do(t.Context(), http.MethodPut, "/mode", "IMPORT", nil); err == nil || !strings.Contains(err.Error(), `301 Moved Permanently to "/moved"`) {
 		t.Errorf("expected the write to fail with the redirect, found %v", err)
 	}
 }
