@@ -123,8 +123,13 @@ func (g *consumerGroup) checkCommit(memberID string, instance *string, epoch int
 // notOfOthers lets a member of the classic protocol commit what nobody else has:
 // it may have been fenced, and taken in again, without having given up anything.
 func (g *consumerGroup) notOfOthers(m *consumerMember) commitCheck {
-	return func(_ string, id [16]byte, index int32) *kerr.Error {
-		if o := g.owner[partition{id, index}]; o != nil && o != m {
+	return func(topic string, id [16]byte, index int32) *kerr.Error {
+		o := g.owner[partition{id, index}]
+		if o == nil {
+			o = g.unnamedOwner(topic, index)
+		}
+
+		if o != nil && o != m {
 			return kerr.RebalanceInProgress
 		}
 		return nil

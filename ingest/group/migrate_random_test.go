@@ -125,7 +125,8 @@ func (w *world) accepted(id string, epoch int32, p partition) bool {
 	case g.consumer != nil:
 		defer w.c.forCommit(g.consumer)()
 		check, err := g.consumer.checkCommit(id, nil, epoch, 9)
-		return err == nil && (check == nil || check("", p.topic, p.index) == nil)
+		topic, _ := w.remembered(func(t Topic) bool { return t.ID == p.topic })
+		return err == nil && (check == nil || check(topic.Name, p.topic, p.index) == nil)
 	case g.classic != nil:
 		m, err := g.classic.check(id, nil)
 		return err == nil && m != nil && g.classic.generation == epoch && g.classic.state != stateCompleting
@@ -327,6 +328,7 @@ func TestRareMigrations(t *testing.T) {
 		"a topic is back in view, and an expression has not seen it yet": 1797553055357895765,
 		"two name a partition of a topic that the view lacks":            1797555300626525528,
 		"a topic is deleted while the static leader restarts":            1799514950790147620,
+		"one commits what another has of a topic that the view lacks":    1799515772601299567,
 	} {
 		if _, _, _, err := runMigration(seed, 500, Bugs{}); err != nil {
 			t.Errorf("%s: %v", what, err)

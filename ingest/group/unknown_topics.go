@@ -71,6 +71,16 @@ func (g *consumerGroup) hold(topics view, m *consumerMember, name string, indexe
 	}
 }
 
+// unnamedOwner returns the member that has a partition which the view does not show, or nil.
+func (g *consumerGroup) unnamedOwner(topic string, index int32) *consumerMember {
+	for _, m := range g.members {
+		if slices.Contains(m.unnamed[topic], index) {
+			return m
+		}
+	}
+	return nil
+}
+
 // nameHeld looks for unnamed topics in a new view.
 func (c *consumers) nameHeld(g *groupState) {
 	ch := &change{g: g, cg: g.consumer}
