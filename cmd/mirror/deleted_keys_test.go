@@ -15,6 +15,9 @@ import (
 // keyed builds the batch of a step: "a=1" is a value, "a=" a tombstone, and "T" before either a transaction's record.
 func keyed(offset int64, step string) batch.Batch {
 	const producer = 7
+	if step == "gap" {
+		return batch.Gap(offset, offset+1, 0)
+	}
 	if step == "abort" {
 		return abortMarker(kadm.DescribedProducer{ProducerID: producer}, offset, 0)
 	}

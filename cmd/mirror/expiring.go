@@ -42,7 +42,8 @@ func (c config) limit(name string) int64 {
 // checkRetention notes the groups that have yet to read records which go right after the cut-over.
 func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) {
 	readers := map[*pair]map[string]int64{}
-	for _, g := range slices.Concat(groups, m.shareGroups(ctx, s)) {
+	shareGroups := m.shareGroups(ctx, s)
+	for _, g := range slices.Concat(groups, shareGroups) {
 		for _, p := range slices.Concat(g.positions, g.onlyHere) {
 			if readers[p.pair] == nil {
 				readers[p.pair] = map[string]int64{}
@@ -60,7 +61,12 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	checks.SetLimit(stepsAtOnce)
 	for p, positions := range readers {
 		checks.Go(func() error {
-			m.checkPositions(ctx, s, p, positions, kept[p]) // That offset is 0 if nothing expires.
+			passed := m.checkPositions(ctx, s, p, positions, kept[p]) // That offset is 0 if nothing expires.
+			for _, g := range shareGroups { // These go on at the log's start.
+				delete(passed, g.name)
+			}
+
+			m.checkStayInRange(ctx, s, p, passed, kept[p])
 			return nil
 		})
 	}
@@ -71,13 +77,18 @@ const unreadRemedies = "let it catch up, raise %s in the source, delete a group 
 
 // checkPositions notes the groups for which retention can delete a record here that they have yet to read in the source.
 // first is the first record that has not expired. Backlogs can be long, so they are not read once for each group.
-func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positions map[string]int64, first kadm.ListedOffset) {
+// It returns the positions of the other groups.
+func (m *mirror) checkPositions(ctx context.Context, s *survey, p *pair, positions map[string]int64, first kadm.ListedOffset) map[string]int64 {
 	offsets := slices.Compact(slices.Sorted(maps.Values(positions)))
 	byAge, bySize := m.checkAges(ctx, p, offsets, first), m.checkSizes(ctx, p, offsets)
 
+	passed := map[string]int64{}
 	for _, name := range slices.Sorted(maps.Keys(positions)) {
-		s.add(cmp.Or(byAge[positions[name]], bySize[positions[name]]), "group %q in %v", name, p)
+		if next := positions[name]; !s.add(cmp.Or(byAge[next], bySize[next]), "group %q in %v", name, p) {
+			passed[name] = next
+		}
 	}
+	return passed
 }
 
 // checkAges returns what retention.ms means for the groups at some ascending offsets.

@@ -1,0 +1,68 @@
+package mirror
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestAGroupThatStandsBeforeAMarkerThatCanGoIsNamed(t *testing.T) {
+	t.Parallel()
+	source, target := startBroker(t), startBroker(t)
+	old, young := time.Now().Add(-2*time.Hour), time.Now()
+
+	for topic, c := range map[string]struct {
+		first   time.Time
+		bytes   int64
+		refused bool
+	}{
+		"old":   {old, noLimit, true},
+		"young": {young, noLimit, false},
+		"small": {young, 100, true},
+		"large": {young, 1000, false},
+	} {
+		// The source keeps everything, as Kafka does in a segment with a young record.
+		created, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, topic)
+		must(t, err)
+
+		// A record at 0, its marker at 1, and the same at 2 and 3.
+		producer := connect(t, source.raw.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID(topic)).raw
+		for _, at := range []time.Time{c.first, young} {
+			must(t, producer.BeginTransaction())
+			must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Timestamp: at}).FirstErr())
+			must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+		}
+		for name, offset := range map[string]int64{"before": 1, "behind": 2, "done": 3} {
+			must(t, source.CommitAllOffsets(t.Context(), topic+"-"+name, kadm.Offsets{topic: {0: {Topic: topic, TopicID: created.ID, At: offset, LeaderEpoch: -1}}}))
+		}
+
+		m := newTestMirror(t, source, target, topic, topic+"-.*")
+		r, err := m.run(t.Context(), false, func(r *round) bool { return r.whole && r.pairs[0].to.end == 4 })
+		must(t, err)
+
+		r.pairs[0].retentionMillis, r.pairs[0].retentionBytes = time.Hour.Milliseconds(), c.bytes
+		m.checkRetention(t.Context(), &r.survey, r.groups)
+
+		found := r.first()
+		named := len(found) == 1 && strings.Contains(fmt.Sprint(found), `-before" in `+topic+"/0: retention can delete its offset 1")
+		if named != c.refused || !named && len(found) > 0 {
+			t.Errorf("%s: expected a refusal for the group before the marker: %t, found %v", topic, c.refused, found)
+		}
+	}
+}
+
+// The source has compacted the offsets before 2 away. All records of these logs have expired.
+func TestOnlyRecordsThatTheCopyStillHasPutAGroupOfACompactedTopicOutOfRange(t *testing.T) {
+	for log, want := range map[string]bool{"a=1 b=1 b=2": true, "a=1 gap b=2": false} {
+		copied := withLog(t, log, 0)
+		p := &pair{to: *copied.read.log, compacted: true, retentionMillis: time.Hour.Milliseconds(), retentionBytes: noLimit}
+
+		if passed, err := copied.cluster.canPass(t.Context(), p, 1, 2, kadm.ListedOffset{Offset: 2}); passed != want || err != nil {
+			t.Errorf("%s: expected %t, found %t and %v", log, want, passed, err)
+		}
+	}
+}
