@@ -238,7 +238,7 @@ func unlikeFormer(former *replay.Topic, hadPartitions, partitions int, inForce [
 
 // isBrokersOwn tells the settings that no user gives a topic.
 func isBrokersOwn(key string) bool {
-	return slices.Contains([]string{settings.MirrorOf, settings.MirrorEnded, settings.EpochBase, settings.TableOwner, settings.TableDeleted}, key)
+	return slices.Contains([]string{settings.MirrorOf, settings.MirrorEnded, settings.EpochBase, settings.Roll, settings.TableOwner, settings.TableDeleted}, key)
 }
 
 // checkRetention tells if records would expire as soon as they are back, since they keep their

@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -34,6 +35,8 @@ type Returning struct {
 	MissingUnixMilli int64 `json:"missing_since_unix_milli,omitempty"`
 	// SkipsTo is the offset of the next record in the place of End, if the partition skips some.
 	SkipsTo int64 `json:"skips_to,omitempty"`
+	// TopicID tells the topic from a later one of its name. It is written as Kafka writes it.
+	TopicID string `json:"topic_id,omitempty"`
 }
 
 // Partitions lists the partitions that return, by topic and number.
@@ -41,7 +44,9 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 	r := index.NewReader(store, index.Options{Cluster: p.Cluster})
 	defer r.Close()
 	returns := map[partition.Key]bool{}
+	ids := map[string]string{}
 	for _, t := range p.Topics {
+		ids[t.Name] = base64.RawURLEncoding.EncodeToString(t.ID[:])
 		for n := range t.Shards {
 			returns[partition.Key{Topic: t.ID, Partition: int32(n)}] = true
 		}
@@ -82,6 +87,9 @@ func (p *Plan) Partitions(ctx context.Context, store object.Store) ([]Returning,
 		list = append(list, of...)
 	}
 	list = append(list, p.unmade(list)...)
+	for i := range list {
+		list[i].TopicID = ids[list[i].Topic]
+	}
 	slices.SortFunc(list, func(a, b Returning) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})

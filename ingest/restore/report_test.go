@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"encoding/base64"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +33,9 @@ func TestTheNewestRecordIsFoundBeforeUploadsOfMarkers(t *testing.T) {
 		f.must(err)
 		if len(list) != 2 || list[0].NewestUnixMilli != written+producers || list[1].NewestUnixMilli != -1 {
 			t.Errorf("expected the timestamp %d, and none in the empty partition, found %+v", written+producers, list)
+		}
+		if id := base64.RawURLEncoding.EncodeToString(key.Topic[:]); list[0].TopicID != id {
+			t.Errorf("expected the topic's id %s, found %+v", id, list[0])
 		}
 	})
 }

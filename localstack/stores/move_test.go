@@ -55,6 +55,9 @@ func TestMoveAndGetBack(t *testing.T) {
 		t.Errorf("expected only the records beyond the copy, found\n%s", saved)
 	}
 
+	id := topicID.FindStringSubmatch(run(t, "promote", "--store", "file://"+filepath.Join(o.dir, "events"), "--dry-run", "-o", "json"))
+	must(t, contains(c.admin("topic", "list"), id[1]))
+
 	c.stop()
 	c.emptyDataDirectories()
 	s.first.mc(t, "rm", "--recursive", "--force", "store/"+s.firstBucket)
@@ -71,6 +74,8 @@ func TestMoveAndGetBack(t *testing.T) {
 
 // endOfCopy finds a partition and its end in the table of a promotion.
 var endOfCopy = regexp.MustCompile(`(?m)^` + topic + ` +(\d+) .*skipping from (\d+)`)
+
+var topicID = regexp.MustCompile(`"topic_id": *"([^"]+)"`)
 
 // saveBeyondCopy takes the page's first two steps for a lost bucket, and returns what they print of the records.
 func (o *operator) saveBeyondCopy() (saved string) {
