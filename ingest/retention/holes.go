@@ -59,9 +59,16 @@ type extentEnd struct {
 	markers int64
 }
 
-// extentBefore describes the extent that has the offset before end. If there is none, that is an empty one from offset 0 on.
+// extentBefore describes the extent that has the offset before end. A search stays within one shard's part of the log.
+// If it finds none, that is an empty one from the start of that part on.
 func (l *look) extentBefore(ctx context.Context, end int64) (extentEnd, error) {
 	last := extentEnd{recordsEnd: -1}
+	for _, loan := range l.view.Loans {
+		if loan.End < end {
+			last.first = loan.End
+		}
+	}
+
 	note := func(b batch.Batch) (more bool) {
 		_, isSkip := partition.ReadSkip(b)
 		switch {

@@ -261,6 +261,54 @@ func TestTheLogBeginsBehindTheLastRecordThatExpiresInACompactedPartition(t *test
 	}
 }
 
+// Two shards hold the log: the first lends an expired record at 0, and the second begins with offsets that compaction has emptied.
+func TestAHoleAtTheStartOfAShardDoesNotKeepTheRecordsBeforeTheMove(t *testing.T) {
+	w, lent, own := newWorld(t, 1), key(1, 0), key(1, 1)
+	limits := Limits{Age: ms(day), Bytes: -1, Ahead: -1}
+	w.create(lent, limits)
+	w.create(own, limits)
+	w.play(lent, "r|+")
+	w.play(own, "r|r|r|")
+
+	v, _ := w.set.View(own)
+	theLast := func(b batch.Batch) (batch.Batch, error) {
+		if b.BaseOffset() < 2 {
+			return nil, nil
+		}
+		return b, nil
+	}
+	if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: v.LogEnd, Filter: theLast}}); err != nil {
+		t.Fatal(err)
+	}
+
+	reader := index.NewReader(w.store, index.Options{Cluster: "c", Lender: func(context.Context, uint32) (*format.Manifest, error) { return w.set.Manifest(), nil }})
+	defer reader.Close()
+
+	lender, _ := w.set.View(lent)
+	v, _ = w.set.View(own)
+	v.CleanedTo, v.Loans = v.LogEnd, []format.Loan{{Shard: 1, Ref: lender.Ref, End: 1}}
+
+	l := look{store: reader, limits: limits, now: w.unix(), view: &v}
+	if err := l.run(t.Context()); err != nil || l.start != 1 {
+		t.Errorf("expected the log to begin at 1, found %d, %v", l.start, err)
+	}
+}
+
+func TestAMarkerKeepsNoExpiredRecordBehindIt(t *testing.T) {
+	// Each is one extent, whose newest record is young.
+	for history, want := range map[string]int64{"rmr+r|": 3, "rmrmm+r|": 3, "rm+r|": 1} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+		w.play(k, history)
+
+		v, _ := w.set.View(k)
+		l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+		if err := l.run(t.Context()); err != nil || l.start != want || l.due != l.end(w.unix()) {
+			t.Errorf("%s: expected the log to begin at %d for a day, found %d for %d ms, %v", history, want, l.start, l.due-w.unix(), err)
+		}
+	}
+}
+
 // Offsets 0 to 3 are one batch, of which compaction leaves 0 and 1. Offset 4 is removed, and 5 is younger.
 func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
 	for _, firstRemoved := range []int64{2, 4} {

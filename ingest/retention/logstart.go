@@ -215,6 +215,7 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 	}
 	first = x.FirstOffset
 	sound := false
+	markers := int64(never) // where those begin that follow the last expired record
 	err = l.store.EachBatch(ctx, x, func(b batch.Batch) bool {
 		sound = true
 		if b.LastOffset() < l.view.LogStart || b.Count() == 0 && l.mayHaveHoles() {
@@ -224,11 +225,20 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 		if b.IsControl() || !l.dated(t) {
 			t = rest
 		}
-		if kept = !l.tooOld(t); kept {
-			first, l.due = b.BaseOffset(), l.end(t)
+
+		switch {
+		case l.tooOld(t):
+			markers = never
+		case b.IsControl(): // It stays unless an expired record follows.
+			markers = min(markers, b.BaseOffset())
+		default:
+			first, kept, l.due = min(markers, b.BaseOffset()), true, l.end(t)
 		}
 		return !kept
 	})
+	if !kept && markers != never {
+		first, kept, l.due = markers, true, l.end(rest)
+	}
 	if err == nil && !sound && !l.tooOld(rest) { // it may come back
 		l.due, kept = l.end(rest), true
 	}
