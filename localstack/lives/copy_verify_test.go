@@ -90,6 +90,23 @@ func TestVerifyTakesNothingOfAnotherHistory(t *testing.T) {
 	})
 }
 
+// A clone of the copy is promoted for a test, and that site's copier is given the real copy.
+func TestVerifyRefusesACopyThatHasFollowedAnotherSite(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		clone := s.duplicate(s.to)
+		s.stop()
+
+		_, _, _, err := s.open(clone.Store, nil).AfterLoss(s.ctx)
+		s.must(err)
+		s.verify(clone.Store, s.to.Store)
+		s.must(s.round(restore.CopyOptions{From: clone.Store}))
+
+		_, err = s.copier(restore.CopyOptions{}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "histories differ")
+	})
+}
+
 var (
 	stateKey = restore.CopyStateKey(clusterID)
 	spareKey = format.FolderSpareCopyState.In(clusterID)

@@ -109,7 +109,32 @@ func checkPresentLife(ctx context.Context, c *Copier, point *Point) error {
 		return fmt.Errorf("the source %s was replaced after the copy's checkpoint %d, and has the cluster again. "+
 			"Run `thermocline store copy` with the same stores, so that the copy catches up: %w", c.o.From, point.Checkpoint, ErrRefused)
 	}
+
+	follows, err := mayFollow(ctx, c.o.From, present, point)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	if !follows {
+		return fmt.Errorf("the source %s has not gone on from the copy's checkpoint %d, so their histories differ, as after a copy from a test site. "+
+			"If this source is the cluster's store, keep this copy, and begin another in an empty place: %w", c.o.From, point.Checkpoint, ErrRefused)
+	}
 	return nil
+}
+
+// mayFollow tells whether a store's present life has replaced that of a point, or has begun after the point.
+func mayFollow(ctx context.Context, store object.Store, present *format.Cut, point *Point) (bool, error) {
+	h, err := ReadHandover(ctx, store, present.Cluster, point.Owner)
+	if err != nil || h.Final() {
+		return err == nil, err
+	}
+
+	whole, err := archive.ReadCut(ctx, store, present.Cluster, present.Number)
+	if err != nil {
+		return false, err
+	}
+
+	cluster, err := metadata.CutCluster(archive.Rows(whole))
+	return cluster.Restored.Cut > point.Checkpoint, err
 }
 
 // hasReturned tells whether another site has replaced a former life in a store, which is now a cluster's again.
