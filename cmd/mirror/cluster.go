@@ -60,6 +60,8 @@ type read struct {
 	lastEpoch int32
 	// firstOnly asks for a single batch. Only the first read of a fetch is sure to get it.
 	firstOnly bool
+	// exact leaves out the records before offset, which a consumer passes over too.
+	exact bool
 
 	batches []batch.Batch // that end at offset or later
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction

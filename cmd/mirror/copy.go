@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -171,13 +172,21 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 			l.most, l.pairs = sent/2, append(l.pairs, p)
 		} else if end, found := overtaken[writes[i]]; found {
 			p.to.end, p.grew, l.pairs = end, true, append(l.pairs, p)
-		} else if !l.troubles.add(writes[i].err, "%v in the target", p) {
+		} else if !l.troubles.add(ifMalformed(writes[i].err), "%v in the target", p) {
 			p.to.end, p.grew, l.pairs = p.last.end, true, append(l.pairs, p)
 			p.copiedBytes += len(writes[i].records)
 			bytes += len(writes[i].records)
 		}
 	}
 	return bytes
+}
+
+// ifMalformed says what to do about a batch that is refused although its checksum was right. Kafka stores some that break its format.
+func ifMalformed(err error) error {
+	if !errors.Is(err, kerr.CorruptMessage) {
+		return err
+	}
+	return stuck(fmt.Sprintf("%v. The source has stored a malformed batch: delete the records up to its end there once all groups have read them, or leave the topic out (--exclude)", err))
 }
 
 // findLasts returns the pairs that can go on. Their last batches may all be in the target's store. A broker reads

@@ -37,7 +37,11 @@ func (l *lane) fetchWithoutEpoch(ctx context.Context, p *pair, r *read) {
 		return
 	}
 
-	if sameBatch(raised(last.batches[0], ours.LeaderEpoch()), ours, false) {
+	start := max(p.from.start, p.to.start)
+	theirs, theirErr := withoutRecordsBefore(last.batches[0], start)
+	ours, ourErr := withoutRecordsBefore(ours, start)
+
+	if theirErr == nil && ourErr == nil && sameBatch(raised(theirs, ours.LeaderEpoch()), ours, false) {
 		*r, p.last.copied = again, false
 	}
 }

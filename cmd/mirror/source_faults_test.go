@@ -49,6 +49,15 @@ func TestAFlippedByteIsNamedWhereItIsRead(t *testing.T) {
 	}
 }
 
+func TestAMalformedBatchIsNotSentAgainAndAgain(t *testing.T) {
+	if err := ifMalformed(refused(kerr.CorruptMessage, "offset 5")); !lasts(err) || !strings.Contains(err.Error(), "--exclude") {
+		t.Errorf("expected a lasting failure with a remedy, found %v", err)
+	}
+	if err := ifMalformed(kerr.NotLeaderForPartition); lasts(err) {
+		t.Errorf("expected a failure that may pass, found %v", err)
+	}
+}
+
 func TestTheTopicOfKafkasTieredStorageIsNotMirrored(t *testing.T) {
 	var all choice
 	must(t, all.Topics.Set(".*"))

@@ -31,6 +31,12 @@ func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
 		if c.cluster.fetch(ctx, r); r.err != nil {
 			return nil, r.err
 		}
+		if r.exact && len(r.batches) > 0 {
+			if r.batches[0], r.err = withoutRecordsBefore(r.batches[0], r.offset); r.err != nil {
+				return nil, r.err
+			}
+		}
+
 		r.firstOnly = false // Who wants a second batch may want many.
 		if len(r.batches) == 0 && (!sleep.For(ctx, idle) || time.Since(began) > longestRound) {
 			return nil, fmt.Errorf("nothing comes from offset %d on", r.offset)
@@ -40,6 +46,14 @@ func (c *cursor) peek(ctx context.Context) (batch.Batch, error) {
 		return nil, nil
 	}
 	return r.batches[0], nil
+}
+
+// withoutRecordsBefore cuts a batch in which a log begins. Kafka keeps such a batch whole, and erasure here does not.
+func withoutRecordsBefore(b batch.Batch, start int64) (batch.Batch, error) {
+	if b.BaseOffset() >= start || b.Count() == 0 {
+		return b, nil
+	}
+	return batch.Retain(b, batch.KeepHorizon, func(r batch.Record) bool { return b.BaseOffset()+int64(r.OffsetDelta) >= start })
 }
 
 // find returns the next batch that is wanted, and passes it; nil at the end.
@@ -65,8 +79,8 @@ func (c *cursor) next(ctx context.Context) (batch.Batch, error) {
 // So may the source, if another of its replicas leads now.
 func (m *mirror) compare(ctx context.Context, p *pair) error {
 	start := max(p.from.start, p.to.start)
-	source := cursor{m.source, read{log: &p.from, offset: start}, p.to.end}
-	target := cursor{m.target, read{log: &p.to, offset: start}, p.to.end}
+	source := cursor{m.source, read{log: &p.from, offset: start, exact: true}, p.to.end}
+	target := cursor{m.target, read{log: &p.to, offset: start, exact: true}, p.to.end}
 	deleted, extra := newDeletedKeys(), newUncleaned()
 
 	// The epochs of the copy's last two batches.
@@ -103,7 +117,7 @@ func (m *mirror) compare(ctx context.Context, p *pair) error {
 			if err := deleted.check(ctx, &target, &source); err != nil {
 				return err
 			}
-			return extra.check(ctx, &cursor{m.source, read{log: &p.from, offset: p.to.end}, p.to.end}, &cursor{m.target, read{log: &p.to, offset: start}, p.to.end})
+			return extra.check(ctx, &cursor{m.source, read{log: &p.from, offset: p.to.end}, p.to.end}, &cursor{m.target, read{log: &p.to, offset: start, exact: true}, p.to.end})
 		case p.compacted && (ours == nil || theirs.LastOffset() < ours.BaseOffset()):
 			differs = extra.add(theirs, nil)
 		case ours == nil || !sameBatch(raised(theirs, before), ours, p.compacted):

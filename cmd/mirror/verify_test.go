@@ -27,6 +27,30 @@ func TestEachPartOfACompactedRecordIsCompared(t *testing.T) {
 	}
 }
 
+// Both logs begin at offset 2, inside their only batch.
+func TestRecordsBeforeTheLogStartAreNotCompared(t *testing.T) {
+	builder := batch.NewBuilder(batch.BuilderOptions{})
+	for _, key := range []string{"a", "b", "c", "d"} {
+		builder.Add(1, []byte(key), []byte("value"))
+	}
+	whole := builder.Build()
+
+	for firstKept, equal := range map[int32]bool{0: true, 1: true, 2: true, 3: false} {
+		erased, err := batch.Retain(whole, batch.KeepHorizon, func(r batch.Record) bool { return r.OffsetDelta >= firstKept })
+		must(t, err)
+		m := newTestMirror(t, withBatches(t, "source", whole), withBatches(t, "target", erased), "t", "")
+
+		for _, compacted := range []bool{false, true} {
+			p := pairOf(t, m, 4, 4)
+			p.from.start, p.to.start, p.compacted = 2, 2, compacted
+
+			if err := m.compare(t.Context(), p); (err == nil) != equal {
+				t.Errorf("with records from %d on in the target, compacted %t: expected equal: %t, found %v", firstKept, compacted, equal, err)
+			}
+		}
+	}
+}
+
 func TestAnACLIsPendingUntilTheTargetHasIt(t *testing.T) {
 	for hosts, want := range map[string]int{"10.0.0.1": 1, "10.0.0.1 10.0.0.2": 0} {
 		m, s := newTestMirror(t, withACLsFrom(t, "10.0.0.1", "10.0.0.2"), withACLsFrom(t, strings.Fields(hosts)...), "t", ""), &survey{}
