@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -124,6 +125,23 @@ func TestTheBatchesOfAReturningTopicOnlyGrow(t *testing.T) {
 		if got := batchLimit(map[string]string{"max.message.bytes": limit}); got != want {
 			t.Errorf("limit %q: expected %d, found %d", limit, want, got)
 		}
+	}
+}
+
+func TestWithoutDescribeConfigsOnlyANewTopicIsKnownToHaveTheFormerSettings(t *testing.T) {
+	former := &replay.Topic{Config: map[string]string{"retention.ms": "1000"}}
+
+	if found := knownSettings(former, nil, false); found["retention.ms"] != "1000" || found["cleanup.policy"] != "delete" {
+		t.Errorf("expected a new topic to delete after the former retention, found %v", found)
+	}
+	if found := knownSettings(former, nil, true); len(found) > 0 {
+		t.Errorf("expected to know nothing of a topic that exists, found %v", found)
+	}
+}
+
+func TestARestoreThatMayNotWriteNamesTheRight(t *testing.T) {
+	if err := partlyRestored(t.Context(), "orders", kerr.TopicAuthorizationFailed); !strings.Contains(err.Error(), "give this user Write") {
+		t.Errorf("expected the missing right, found %v", err)
 	}
 }
 

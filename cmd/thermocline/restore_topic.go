@@ -113,6 +113,10 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 
 // partlyRestored explains a failure amid the records. It gives a signal its own error, whose text main does not replace.
 func partlyRestored(ctx context.Context, name string, cause error) error {
+	if errors.Is(cause, kerr.TopicAuthorizationFailed) {
+		return fmt.Errorf("topic %s is not restored: give this user Write on it, and run this again: %w", cli.Shown(name), cause)
+	}
+
 	err := fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), cause)
 	if cutShort(ctx, cause) {
 		return cli.Interrupted{Cause: err}
@@ -153,9 +157,10 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
 	}
 
-	values := map[string]string{}
-	for _, c := range inForce {
-		values[c.Key] = c.MaybeValue()
+	values := knownSettings(t, inForce, exists)
+	if _, known := values["retention.ms"]; err == nil && !known {
+		const warning = "warning: without DescribeConfigs on topic %s, its retention.ms is not known. The records keep their timestamps, and may be deleted again at once\n"
+		_, _ = fmt.Fprintf(cmd.ErrOrStderr(), warning, cli.Shown(t.Name)) // The records do not depend on it.
 	}
 
 	if err == nil {
@@ -170,6 +175,20 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 		return nil, err
 	}
 	return values, cli.Refused(err, "")
+}
+
+// knownSettings returns those of the topic that takes the records. If the brokers do not show them, a new topic has at least the former one's own.
+func knownSettings(former *replay.Topic, inForce []kadm.Config, exists bool) map[string]string {
+	values := map[string]string{}
+	if len(inForce) == 0 && !exists {
+		values["cleanup.policy"] = "delete"
+		maps.Copy(values, former.Config)
+	}
+
+	for _, c := range inForce {
+		values[c.Key] = c.MaybeValue()
+	}
+	return values
 }
 
 // emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
