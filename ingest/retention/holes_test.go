@@ -309,6 +309,52 @@ func TestAMarkerKeepsNoExpiredRecordBehindIt(t *testing.T) {
 	}
 }
 
+// Offset 1 is a marker, and 3 is empty.
+func TestAMarkerBetweenRecordsDoesNotStandForAnEmptyOffsetBehindThem(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.play(k, "rmr|")
+	w.must(&partition.Produce{Key: k, Batch: batch.Gap(3, 4, 0)})
+	w.play(k, "|+r|")
+
+	v, _ := w.set.View(k)
+	v.CleanedTo = v.LogEnd
+	l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+	if err := l.run(t.Context()); err != nil || l.start != 3 {
+		t.Errorf("expected the log to begin at 3, found %d, %v", l.start, err)
+	}
+}
+
+// A group that trims what it has read stands before the marker.
+func TestAMarkerStaysAsLongAsTheTrimmedRecordBeforeItWould(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.play(k, "rm|")
+	w.must(&partition.DeleteRecords{Key: k, Offset: 1})
+
+	for _, want := range []int64{1, 2} {
+		v, _ := w.set.View(k)
+		l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+		if err := l.run(t.Context()); err != nil || l.start != want {
+			t.Errorf("expected the log to begin at %d, found %d, %v", want, l.start, err)
+		}
+		w.play(k, "+")
+	}
+}
+
+func TestACompactedBatchThatCannotBeReadExpiresWhole(t *testing.T) {
+	whole := batch.NewBuilder(batch.BuilderOptions{BaseOffset: 10}).Add(1, nil, nil).Add(1, nil, nil).Build()
+	b, err := batch.Retain(whole, batch.KeepHorizon, func(r batch.Record) bool { return r.OffsetDelta == 0 })
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	b[batch.HeaderLen] = 0x7e // The record is longer than the batch.
+	if last := lastRecordOf(b); last != 11 {
+		t.Errorf("expected the batch's last offset 11, found %d", last)
+	}
+}
+
 // Offsets 0 to 3 are one batch, of which compaction leaves 0 and 1. Offset 4 is removed, and 5 is younger.
 func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
 	for _, firstRemoved := range []int64{2, 4} {
