@@ -1,12 +1,14 @@
 package mirror
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -56,13 +58,31 @@ func TestAGroupThatStandsBeforeAMarkerThatCanGoIsNamed(t *testing.T) {
 }
 
 // The source has compacted the offsets before 2 away. All records of these logs have expired.
-func TestOnlyRecordsThatTheCopyStillHasPutAGroupOfACompactedTopicOutOfRange(t *testing.T) {
-	for log, want := range map[string]bool{"a=1 b=1 b=2": true, "a=1 gap b=2": false} {
+func TestOnlyRecordsAndMarkersThatTheCopyStillHasPutAGroupOfACompactedTopicOutOfRange(t *testing.T) {
+	for log, want := range map[string]bool{"a=1 b=1 b=2": true, "Ta=1 commit b=2": true, "a=1 gap b=2": false} {
 		copied := withLog(t, log, 0)
 		p := &pair{to: *copied.read.log, compacted: true, retentionMillis: time.Hour.Milliseconds(), retentionBytes: noLimit}
 
 		if passed, err := copied.cluster.canPass(t.Context(), p, 1, 2, kadm.ListedOffset{Offset: 2}); passed != want || err != nil {
 			t.Errorf("%s: expected %t, found %t and %v", log, want, passed, err)
+		}
+	}
+}
+
+func TestAGroupDoesNotPassForInRangeWhileALogCannotBeRead(t *testing.T) {
+	const log = "Ta=1 commit b=2"
+	readable, failing := withLog(t, log, 0), withLog(t, log, kerr.NotLeaderForPartition.Code)
+
+	for name, c := range map[string]struct{ source, target *cursor }{"source": {failing, readable}, "target": {readable, failing}} {
+		p := &pair{from: *c.source.read.log, to: *c.target.read.log, retentionMillis: time.Hour.Milliseconds(), retentionBytes: noLimit}
+		p.to.end = 3
+
+		var s survey
+		m := &mirror{source: c.source.cluster, target: c.target.cluster}
+		m.checkStayInRange(t.Context(), &s, p, map[string]int64{"g": 1}, kadm.ListedOffset{Offset: 2})
+
+		if found := errors.Join(s.first()...); !errors.Is(found, kerr.NotLeaderForPartition) {
+			t.Errorf("expected the failure of the %s, found %v", name, found)
 		}
 	}
 }

@@ -38,9 +38,12 @@ func TestAFlippedByteIsNamedWhereItIsRead(t *testing.T) {
 	response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(5, 9, 0))
 	response.RecordBatches[len(response.RecordBatches)-8] ^= 1
 
+	// To go on with this one would put a gap in the place of the damaged batch.
+	response.RecordBatches = append(response.RecordBatches, batch.Gap(9, 12, 0)...)
+
 	before := new(read)
 	if err := before.take(&response); err != nil || len(before.batches) != 1 {
-		t.Errorf("expected the intact batch, found %d batches and %v", len(before.batches), err)
+		t.Errorf("expected only the batch before the damage, found %d batches and %v", len(before.batches), err)
 	}
 
 	at := &read{offset: 5}
