@@ -335,16 +335,21 @@ func TestManyTablesInADistantStoreAreReadSideBySide(t *testing.T) {
 	})
 }
 
+// leaveDeletedTables makes a copy with tables that no checkpoint has. The next round sweeps.
+func (s scene) leaveDeletedTables(count int) {
+	s.must(s.round(restore.CopyOptions{}))
+	for n := range count {
+		deleted := &metadata.Topic{Name: fmt.Sprint("rows", n), ID: metadata.TopicID{1}}
+		s.to.write(tables.Bucket{Cluster: clusterID}.Prefix(deleted)+"data/0000000001-a.parquet", []byte("rows"))
+	}
+	s.grow(1)
+}
+
 // The time is simulated. Records that come during a round wait for the next.
 func TestTheSweepOfManyTablesIsSpreadOverRounds(t *testing.T) {
 	inScene(t, func(s scene) {
 		const count = 400
-		s.must(s.round(restore.CopyOptions{}))
-		for n := range count {
-			deleted := &metadata.Topic{Name: fmt.Sprint("rows", n), ID: metadata.TopicID{1}}
-			s.to.write(tables.Bucket{Cluster: clusterID}.Prefix(deleted)+"data/0000000001-a.parquet", []byte("rows"))
-		}
-		s.grow(1)
+		s.leaveDeletedTables(count)
 
 		distant := faulty.New(s.to.Store, 1)
 		distant.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond})
@@ -361,6 +366,59 @@ func TestTheSweepOfManyTablesIsSpreadOverRounds(t *testing.T) {
 			if s.grow(1); !step() {
 				s.failf("expected round %d to succeed", round+1)
 			}
+		}
+	})
+}
+
+// Each run would begin with the same tables, and never come to the last.
+func TestACopyThatDoesNotFollowSweepsAllTablesAtOnce(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.leaveDeletedTables(400)
+
+		distant := faulty.New(s.to.Store, 1)
+		distant.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond})
+		s.must(s.round(restore.CopyOptions{To: distant}))
+
+		if left := len(tableKeys(s.to, "")); left > 0 {
+			s.failf("expected no table to be left, found %d", left)
+		}
+	})
+}
+
+func TestATableThatCannotBeSweptIsReported(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.leaveDeletedTables(1)
+
+		to := faulty.New(s.to.Store, 1)
+		to.SetHook(func(op faulty.Op) error {
+			if isDeletion(op) && strings.HasSuffix(op.Key, ".parquet") {
+				return object.NewError("delete", op.Key, object.ErrDenied, nil)
+			}
+			return nil
+		})
+		s.expect(s.round(restore.CopyOptions{To: to}), object.ErrDenied, "of the tables")
+	})
+}
+
+// Its newest version is older than all checkpoints that the copy keeps.
+func TestTheQuietTableOfADeletedTopicIsKeptUntilItsLastCheckpointExpires(t *testing.T) {
+	inScene(t, func(s scene) {
+		o := restore.CopyOptions{Keep: 10 * time.Minute}
+		p := s.createTable()
+		s.addRows(p)
+		s.pass(2 * o.Keep)
+		s.must(s.round(o))
+
+		_, _, err := metadata.DeleteTopic(s.ctx, s.broker.etcd, p.topic.name, p.topic.id)
+		s.must(err)
+		s.checkpoint()
+
+		for _, kept := range []bool{true, false} {
+			s.must(s.round(o))
+			if files := tableKeys(s.to, ".parquet"); (len(files) > 0) != kept {
+				s.failf("expected the table's rows: %t, found %v", kept, files)
+			}
+			s.pass(2 * o.Keep)
 		}
 	})
 }
