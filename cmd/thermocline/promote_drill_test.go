@@ -9,14 +9,18 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/restore"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
+	"thermocline/tiering/object/faulty"
 	"thermocline/tiering/object/memory"
 )
 
@@ -285,4 +289,45 @@ func TestTheDrillBlamesNoTableThatHasExpiredWithItsCheckpoint(t *testing.T) {
 			}
 		})
 	}
+}
+
+func withOutlivingTable(name string) *metadata.Topic {
+	return &metadata.Topic{Name: name, Config: map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"}}
+}
+
+// The copy has no table at all.
+func TestTheDrillMissesTheTableOfATopicOfWhichAnyPartitionIsTrimmed(t *testing.T) {
+	topics := []*metadata.Topic{{Name: "plain"}, withOutlivingTable("new"), withOutlivingTable("trimmed")}
+	partitions := []restore.Returning{{Topic: "plain", Start: 1}, {Topic: "new"}, {Topic: "trimmed", Start: 1}, {Topic: "trimmed", Partition: 1}}
+
+	var d drilled
+	d.Cluster = "c"
+	d.readTables(t.Context(), memory.New(memory.Options{}), topics, partitions)
+
+	if d.Tables != 1 || len(d.Problems) != 1 || !strings.HasPrefix(d.Problems[0], "the table of trimmed: ") {
+		t.Errorf("expected only the table of trimmed, found %d and %q", d.Tables, d.Problems)
+	}
+}
+
+// The time is simulated.
+func TestTheDrillReadsTheTablesOfADistantStoreSideBySide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const count, latency = 160, 100 * time.Millisecond
+
+		var topics []*metadata.Topic
+		for n := range count {
+			topics = append(topics, withOutlivingTable(fmt.Sprint("rows", n)))
+		}
+		distant := faulty.New(memory.New(memory.Options{}), 1)
+		distant.SetLink(faulty.Link{FirstByte: latency})
+
+		var d drilled
+		d.Cluster = "c"
+		began := time.Now()
+		d.readTables(t.Context(), distant, topics, nil)
+
+		if took := time.Since(began); took >= count*latency || len(d.Problems) > 0 {
+			t.Errorf("expected less than one request's time for each table, found %v and %d problems", took, len(d.Problems))
+		}
+	})
 }

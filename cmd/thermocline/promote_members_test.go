@@ -9,8 +9,20 @@ import (
 	"strings"
 	"testing"
 
+	"thermocline/ingest/restore"
 	"thermocline/localstack/ports"
+	"thermocline/tiering/object/memory"
 )
+
+// beforeClosing returns what a planned promotion with a file says, and why it refuses, before it closes the old site.
+func beforeClosing(t *testing.T, file string) (said string, _ error) {
+	var p promoting
+	p.file = file
+
+	say := func(format string, args ...any) { said += fmt.Sprintf(format, args...) }
+	err := p.checkSiteCanStart(t.Context(), &restore.Promotion{Copy: memory.New(memory.Options{}), Say: say})
+	return said, err
+}
 
 func TestABrokerThatHasTheDataOfAReplacedSiteIsNamed(t *testing.T) {
 	peer, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -25,9 +37,10 @@ func TestABrokerThatHasTheDataOfAReplacedSiteIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	expect := func(when string, wantRuns, wantError bool) {
-		if runs, err := checkDataDir(t.Context(), file); runs != wantRuns || (err != nil) != wantError {
-			t.Errorf("%s: expected a running broker: %t, and an error: %t, found %t and %v", when, wantRuns, wantError, runs, err)
+	expect := func(when string, refused, named bool) {
+		said, err := beforeClosing(t, file)
+		if (err != nil) != refused || strings.Contains(fmt.Sprint(said, err), "has the data of broker 1") != named {
+			t.Errorf("%s: expected a refusal: %t, and the broker's name: %t, found %q and %v", when, refused, named, said, err)
 		}
 	}
 
@@ -59,7 +72,7 @@ func TestASecondSiteOfWhichOnlySomeBrokersRunIsNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := checkStandbys(t.Context(), file); err != nil {
+	if _, err := beforeClosing(t, file); err != nil {
 		t.Errorf("with no broker running: expected no error, found %v", err)
 	}
 
@@ -74,7 +87,7 @@ func TestASecondSiteOfWhichOnlySomeBrokersRunIsNamed(t *testing.T) {
 			}
 		})
 
-		if err := checkStandbys(t.Context(), file); (err == nil) != (absent == "") || !strings.Contains(fmt.Sprint(err), absent) {
+		if _, err := beforeClosing(t, file); (err == nil) != (absent == "") || !strings.Contains(fmt.Sprint(err), absent) {
 			t.Errorf("with %d running: expected the absent brokers %q, found %v", i+1, absent, err)
 		}
 	}
