@@ -41,6 +41,10 @@ func (m *mirror) checkStayInRange(ctx context.Context, s *survey, p *pair, posit
 		}
 
 		passed, err := m.target.canPass(ctx, p, next, record, first)
+		if !passed && err == nil && !p.compacted { // The size behind it was measured, which may have read the whole backlog.
+			bySize = false
+		}
+
 		if failures[next] = err; passed {
 			failures[next] = stuck(fmt.Sprintf("retention can delete its offset %d after the cut-over, and auto.offset.reset then decides where it goes on. "+
 				"Its next record is at %d: set it there in the source, let it catch up, delete a group that nobody uses, or add --accept-loss", next, record))

@@ -186,13 +186,15 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 			return errOldFormat
 		case err != nil:
 			return err
-		case b.LastOffset() < r.offset:
-		case b.CheckCRC() == nil:
-			r.batches = append(r.batches, b)
-		case len(r.batches) > 0: // The next fetch begins with the damaged batch.
+		}
+
+		switch damaged := b.CheckCRC() != nil; { // The checksum also covers the last offset.
+		case damaged && len(r.batches) > 0: // The next fetch begins with this batch.
 			return nil
-		default:
+		case damaged:
 			return fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), errChecksum)
+		case b.LastOffset() >= r.offset:
+			r.batches = append(r.batches, b)
 		}
 		rest = after
 	}

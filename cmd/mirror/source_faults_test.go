@@ -52,6 +52,17 @@ func TestAFlippedByteIsNamedWhereItIsRead(t *testing.T) {
 	}
 }
 
+func TestABatchWhoseLastOffsetIsDamagedDoesNotPassForRead(t *testing.T) {
+	const signOfLastOffsetDelta = 23
+	response := kmsg.NewFetchResponseTopicPartition()
+	response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(5, 9, 0))
+	response.RecordBatches[signOfLastOffsetDelta] ^= 0x80
+
+	if err := new(read).take(&response); !errors.Is(err, errChecksum) {
+		t.Errorf("expected damage, found %v", err)
+	}
+}
+
 func TestAMalformedBatchIsNotSentAgainAndAgain(t *testing.T) {
 	if err := ifMalformed(refused(kerr.CorruptMessage, "offset 5")); !lasts(err) || !strings.Contains(err.Error(), "--exclude") {
 		t.Errorf("expected a lasting failure with a remedy, found %v", err)
