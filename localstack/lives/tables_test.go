@@ -370,6 +370,47 @@ func TestTheSweepOfManyTablesIsSpreadOverRounds(t *testing.T) {
 	})
 }
 
+func TestASweepGoesOnWhileTheClusterIsQuiet(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.leaveDeletedTables(400)
+
+		distant := faulty.New(s.to.Store, 1)
+		distant.SetLink(faulty.Link{FirstByte: 100 * time.Millisecond})
+		step, stop := s.followInSteps(restore.CopyOptions{To: distant})
+		defer stop()
+
+		for before := len(tableKeys(s.to, "")); before > 0; {
+			succeeded := step()
+			left := len(tableKeys(s.to, ""))
+			if !succeeded || left == before {
+				s.failf("expected a round without new records to sweep on, found %d tables left", left)
+			}
+			before = left
+		}
+	})
+}
+
+// The time is simulated.
+func TestACopierWarnsOfTablesThatHoldRecordsUp(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+
+		source, said := faulty.New(s.bucket.Store, 1), &output{}
+		step, stop := s.followInSteps(restore.CopyOptions{From: source, Say: said.say})
+		defer stop()
+
+		for _, delay := range []time.Duration{0, time.Second} {
+			s.addRows(p)
+			source.SetLink(faulty.Link{FirstByte: delay})
+
+			if succeeded := step(); !succeeded || said.has("new records have waited") != (delay > 0) {
+				s.failf("with a delay of %v: expected a round that warns only of a slow source, found %t and %v", delay, succeeded, said.lines)
+			}
+		}
+	})
+}
+
 // Each run would begin with the same tables, and never come to the last.
 func TestACopyThatDoesNotFollowSweepsAllTablesAtOnce(t *testing.T) {
 	inScene(t, func(s scene) {

@@ -90,6 +90,8 @@ type Copier struct {
 	following bool
 	// warnedOfStore tells that the operator has heard that the copy cannot be promoted where it is.
 	warnedOfStore bool
+	// warnedOfTables is when the operator has last heard that the tables hold records up.
+	warnedOfTables time.Time
 	// maintained is when maintainBucket has last run, and purged when that has last listed all versions.
 	maintained, purged time.Time
 
@@ -209,6 +211,9 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 
 	news = changed || r.hasNewSegments()
 	if !news && !opened && len(r.fresh) == 0 {
+		if c.sweeper.underWay() {
+			return false, sweepAfter(ctx, r)
+		}
 		return false, nil
 	}
 
@@ -231,13 +236,19 @@ func (c *Copier) attempt(ctx context.Context, busy bool) (news bool, err error) 
 		return false, err
 	}
 
-	if r.last == nil || c.o.Promoting {
-		return news, nil
+	warnOfSlowTables(r)
+	return news, sweepAfter(ctx, r)
+}
+
+// sweepAfter ends a round that has copied all that it has found.
+func sweepAfter(ctx context.Context, r *round) error {
+	if r.last == nil || r.o.Promoting {
+		return nil
 	}
-	if err := c.sweepAndRecord(ctx, len(r.fresh) > 0); err != nil {
-		return news, fmt.Errorf("%w: %w", errNotSwept, err)
+	if err := r.sweepAndRecord(ctx, len(r.fresh) > 0); err != nil {
+		return fmt.Errorf("%w: %w", errNotSwept, err)
 	}
-	return news, nil
+	return nil
 }
 
 // round is one attempt to bring the copy to a new point.
@@ -258,6 +269,8 @@ type round struct {
 	passedOver uint64
 	// tables are the versions to be copied with them.
 	tables []*tables.Backup
+	// tablesTook is how long it has taken to read and copy them.
+	tablesTook time.Duration
 	// sourcePoint is what the source should have if it is a copy itself, or nil.
 	sourcePoint *Point
 	// apart tells that segments are missing between last and next.

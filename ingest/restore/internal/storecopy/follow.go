@@ -48,7 +48,7 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 	for {
 		began := time.Now()
 		busy := c.state == nil || activity.busy(ctx, c)
-		if !busy && !activity.stirred && began.Sub(activity.copied) < idleRoundEvery {
+		if !busy && !activity.stirred && !c.sweeper.underWay() && began.Sub(activity.copied) < idleRoundEvery {
 			if !sleep.For(ctx, idleIntervals*c.o.Interval) {
 				return ctx.Err()
 			}
@@ -97,7 +97,7 @@ func (c *Copier) Follow(ctx context.Context, done func(Point)) error {
 		}
 
 		pause := c.o.Interval
-		if !busy {
+		if !busy && !c.sweeper.underWay() {
 			pause *= idleIntervals
 		}
 		if !sleep.For(ctx, pause) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -33,6 +34,7 @@ func readTables(ctx context.Context, r *round) error {
 	if len(r.fresh) == 0 {
 		return nil
 	}
+	defer r.countForTables(time.Now())
 
 	source := tables.Bucket{Store: r.o.From, Cluster: r.cluster}
 	found := make([]*tables.Backup, len(r.newest().tables))
@@ -55,6 +57,20 @@ func readTables(ctx context.Context, r *round) error {
 	err := g.Wait()
 	r.tables = slices.DeleteFunc(found, func(b *tables.Backup) bool { return b == nil })
 	return err
+}
+
+func (r *round) countForTables(began time.Time) { r.tablesTook += time.Since(began) }
+
+// warnOfSlowTables tells that the copy lags more than it is meant to. No segment is copied while the tables are.
+func warnOfSlowTables(r *round) {
+	const slow = 10 * time.Second
+	if !r.isRepeated || r.tablesTook < slow || time.Since(r.warnedOfTables) < sayAgain {
+		return
+	}
+
+	r.warnedOfTables = time.Now()
+	r.o.Say("WARNING: new records have waited %v for the tables of a checkpoint, so a failover can lose that much more. "+
+		"If that lasts, raise --parallel, and --bandwidth if that is set", r.tablesTook.Round(time.Second))
 }
 
 // checkNotContinued refuses a table that has gone on after a loss, below the copy's version. Say the copy has version 40,
@@ -92,6 +108,7 @@ func copyTables(ctx context.Context, r *round) error {
 	if len(r.fresh) == 0 {
 		return nil
 	}
+	defer r.countForTables(time.Now())
 	r.transfer.empty = false
 
 	copied := map[string]*tables.Backup{}
