@@ -62,7 +62,9 @@ func (m *mirror) checkRetention(ctx context.Context, s *survey, groups []group) 
 	for p, positions := range readers {
 		checks.Go(func() error {
 			passed := m.checkPositions(ctx, s, p, positions, kept[p]) // That offset is 0 if nothing expires.
-			for _, g := range shareGroups {                           // These go on at the log's start.
+
+			// These go on at the log's start.
+			for _, g := range shareGroups {
 				delete(passed, g.name)
 			}
 

@@ -40,6 +40,7 @@ func TestMoveAndGetBack(t *testing.T) {
 	written := c.records()
 	o.copyAll(next, c)
 
+	listedBefore := c.admin("topic", "list")
 	c.admin("topic", "delete", topic)
 	must(t, contains(o.do("replay flights", next, o.dir), "before the move", "after the move"))
 	o.do("restore --from", next, o.dir)
@@ -55,8 +56,12 @@ func TestMoveAndGetBack(t *testing.T) {
 		t.Errorf("expected only the records beyond the copy, found\n%s", saved)
 	}
 
+	// The copy has the deleted topic, whose offsets the restored one shares. Only the id tells them apart.
 	id := topicID.FindStringSubmatch(run(t, "promote", "--store", "file://"+filepath.Join(o.dir, "events"), "--dry-run", "-o", "json"))
-	must(t, contains(c.admin("topic", "list"), id[1]))
+	must(t, contains(listedBefore, id[1]))
+	if listed := c.admin("topic", "list"); strings.Contains(listed, id[1]) {
+		t.Errorf("expected the restored topic to have another id than %s, found\n%s", id[1], listed)
+	}
 
 	c.stop()
 	c.emptyDataDirectories()
