@@ -29,12 +29,15 @@ func (m *mirror) checkStayInRange(ctx context.Context, s *survey, p *pair, posit
 		}
 
 		unread, err := m.source.nextUnread(ctx, &p.from, next, p.to.end)
-		if unread == nil {
+		if err != nil {
 			failures[next] = err
 			continue
 		}
 
-		record, _ := firstFrom(unread, next)
+		record := max(next, p.to.end) // A group that has read everything waits for that one.
+		if unread != nil {
+			record, _ = firstFrom(unread, next)
+		}
 		if record == next { // That stays, and so does the size behind it.
 			bySize = false
 			continue
@@ -47,7 +50,7 @@ func (m *mirror) checkStayInRange(ctx context.Context, s *survey, p *pair, posit
 
 		if failures[next] = err; passed {
 			failures[next] = stuck(fmt.Sprintf("retention can delete its offset %d after the cut-over, and auto.offset.reset then decides where it goes on. "+
-				"Its next record is at %d: set it there in the source, let it catch up, delete a group that nobody uses, or add --accept-loss", next, record))
+				"Its next record is at %d: set it there in the cluster in which it has committed last, let it catch up, delete a group that nobody uses, or add --accept-loss", next, record))
 		}
 	}
 

@@ -57,6 +57,17 @@ func TestAGroupThatStandsBeforeAMarkerThatCanGoIsNamed(t *testing.T) {
 	}
 }
 
+func TestAGroupThatHasReadEverythingIsNamedIfTheLastMarkerCanGo(t *testing.T) {
+	m := &mirror{source: withLog(t, "Ta=1 commit", 0).cluster, target: withLog(t, "Ta=1 commit", 0).cluster}
+	p, s := pairOf(t, m, 2, 2), &survey{}
+	p.retentionMillis, p.retentionBytes = time.Hour.Milliseconds(), noLimit
+
+	m.checkStayInRange(t.Context(), s, p, map[string]int64{"before": 1, "behind": 2}, kadm.ListedOffset{Offset: 2})
+	if found := s.first(); len(found) != 1 || !strings.Contains(found[0].Error(), "Its next record is at 2") {
+		t.Errorf("expected a refusal for the group before the marker, found %v", found)
+	}
+}
+
 // The source has compacted the offsets before 2 away. All records of these logs have expired.
 func TestOnlyRecordsAndMarkersThatTheCopyStillHasPutAGroupOfACompactedTopicOutOfRange(t *testing.T) {
 	for log, want := range map[string]bool{"a=1 b=1 b=2": true, "Ta=1 commit b=2": true, "a=1 gap b=2": false} {

@@ -72,7 +72,7 @@ type read struct {
 var (
 	errUnanswered = errors.New("the response leaves the partition out")
 	errReadFailed = errors.New("the broker responds with UNKNOWN_SERVER_ERROR, as when a read from its remote tier fails: see its log")
-	errChecksum   = stuck("its checksum does not match: that broker's file is damaged, so let another replica lead")
+	errDamaged    = stuck("that broker's file is damaged, so let another replica lead")
 	errZeroed     = stuck("expected a batch, found zeros: that broker's file is damaged, so let another replica lead")
 	errTrimmed    = errors.New("has just left the log")
 	errDiverged   = stuck("the source no longer has the records that were copied last, as after an unclean election, or when its disks come from a backup: " + startAnew)
@@ -175,28 +175,31 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 		return errDiverged
 	}
 	r.hw = p.HighWatermark
-	for rest := p.RecordBatches; ; {
+	for rest, next := p.RecordBatches, int64(0); ; {
 		b, after, err := batch.Next(rest)
 		switch {
 		case errors.Is(err, batch.ErrTruncated):
 			return nil
 		case errors.Is(err, batch.ErrMagic) && bytes.HasPrefix(rest, zeroedHead[:]):
 			return errZeroed
+		case errors.Is(err, batch.ErrMagic) && rest[len(zeroedHead)-1] > 1:
+			return fmt.Errorf("%v: %w", err, errDamaged)
 		case errors.Is(err, batch.ErrMagic):
 			return errOldFormat
 		case err != nil:
 			return err
 		}
 
-		switch damaged := b.CheckCRC() != nil; { // The checksum also covers the last offset.
-		case damaged && len(r.batches) > 0: // The next fetch begins with this batch.
-			return nil
-		case damaged:
-			return fmt.Errorf("the batch at offset %d: %w", b.BaseOffset(), errChecksum)
+		// The whole read fails: Kafka would begin the next one behind a batch whose offsets are damaged.
+		switch {
+		case b.CheckCRC() != nil:
+			return fmt.Errorf("the checksum of the batch at offset %d does not match: %w", b.BaseOffset(), errDamaged)
+		case b.BaseOffset() < next: // The checksum leaves that out.
+			return fmt.Errorf("expected a batch at offset %d or later, found one at %d: %w", next, b.BaseOffset(), errDamaged)
 		case b.LastOffset() >= r.offset:
 			r.batches = append(r.batches, b)
 		}
-		rest = after
+		rest, next = after, b.LastOffset()+1
 	}
 }
 

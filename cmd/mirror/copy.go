@@ -186,7 +186,8 @@ func ifMalformed(err error) error {
 	if !errors.Is(err, kerr.CorruptMessage) {
 		return err
 	}
-	return stuck(fmt.Sprintf("%v. The source has stored a malformed batch: delete the records up to its end there once all groups have read them, or leave the topic out (--exclude)", err))
+	return stuck(fmt.Sprintf("%v. The source has stored a malformed batch: delete the records up to that batch's end there once all groups have read them. "+
+		"Or publish them to a new topic, and leave this one out (--exclude)", err))
 }
 
 // findLasts returns the pairs that can go on. Their last batches may all be in the target's store. A broker reads

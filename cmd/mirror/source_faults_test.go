@@ -32,34 +32,17 @@ func TestZerosAreNotTakenForAnOldFormat(t *testing.T) {
 	}
 }
 
-// Kafka sends its files unchecked. The target would refuse such a batch, and be taken for the one that is damaged.
-func TestAFlippedByteIsNamedWhereItIsRead(t *testing.T) {
-	response := kmsg.NewFetchResponseTopicPartition()
-	response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(5, 9, 0))
-	response.RecordBatches[len(response.RecordBatches)-8] ^= 1
+// Kafka sends its files unchecked. The target would be taken for the one that is damaged, or get a gap in the batch's place.
+func TestADamagedBatchFailsTheReadThatHasIt(t *testing.T) {
+	for field, position := range map[string]int{"base offset": 0, "magic": 16, "last offset": 23, "sequence": 53} {
+		damaged := batch.Gap(5, 9, 0)
+		damaged[position] ^= 0x80
 
-	// To go on with this one would put a gap in the place of the damaged batch.
-	response.RecordBatches = append(response.RecordBatches, batch.Gap(9, 12, 0)...)
-
-	before := new(read)
-	if err := before.take(&response); err != nil || len(before.batches) != 1 {
-		t.Errorf("expected only the batch before the damage, found %d batches and %v", len(before.batches), err)
-	}
-
-	at := &read{offset: 5}
-	if err := at.take(&response); !errors.Is(err, errChecksum) || !strings.Contains(err.Error(), "offset 5") {
-		t.Errorf("expected damage at offset 5, found %v", err)
-	}
-}
-
-func TestABatchWhoseLastOffsetIsDamagedDoesNotPassForRead(t *testing.T) {
-	const signOfLastOffsetDelta = 23
-	response := kmsg.NewFetchResponseTopicPartition()
-	response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(5, 9, 0))
-	response.RecordBatches[signOfLastOffsetDelta] ^= 0x80
-
-	if err := new(read).take(&response); !errors.Is(err, errChecksum) {
-		t.Errorf("expected damage, found %v", err)
+		response := kmsg.NewFetchResponseTopicPartition()
+		response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), damaged, batch.Gap(9, 12, 0))
+		if err := new(read).take(&response); !errors.Is(err, errDamaged) {
+			t.Errorf("%s: expected damage, found %v", field, err)
+		}
 	}
 }
 
