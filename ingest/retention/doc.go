@@ -29,6 +29,8 @@
 // partition has a gap there. What lies before that gap goes as usual.
 //
 // Offsets that compaction has emptied, or that were skipped after a loss, go only with the first record behind them.
+// A compacted topic that was mirrored may have such offsets in its tail, so that waits for its upload.
+// Markers and empty batches never keep an expired record behind them.
 //
 // A table that outlives its topic's records holds back the extents that it has not
 // finished, and the tail. That ends a week after their retention has, counted from when

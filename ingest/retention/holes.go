@@ -51,6 +51,37 @@ func (l *look) holeBeforeStart(ctx context.Context) (*hole, error) {
 	return h, nil
 }
 
+// unlessExpiredFollows has the results of inside for batches that have no age of their own. They stay unless the next record is too old.
+//
+// Say that compaction leaves only a marker in an extent, a day before the next record expires. The extent then has the time
+// of that rewrite, and would keep the record for a whole retention more.
+func (l *look) unlessExpiredFollows(ctx context.Context, from int64) (first int64, kept bool, _ error) {
+	if from < l.expired {
+		return from, false, nil
+	}
+
+	found := false
+	note := func(b batch.Batch) (more bool) {
+		found = b.LastOffset() >= max(from, l.view.LogStart) && b.Count() > 0 && !b.IsControl()
+		if t := b.MaxTimestamp(); found && l.dated(t) {
+			l.due = min(l.due, l.end(t))
+			if l.tooOld(t) {
+				l.expired = b.BaseOffset()
+			}
+		}
+		return !found
+	}
+
+	var failed error
+	err := l.store.EachExtent(ctx, l.stored(), from, func(x *index.Extent) bool {
+		if !x.Lost {
+			failed = l.store.EachBatch(ctx, x, note)
+		}
+		return !x.Lost && !found && failed == nil
+	})
+	return from, from >= l.expired, cmp.Or(err, failed)
+}
+
 // extentEnd says how an extent ends before some offset.
 type extentEnd struct {
 	// first is where it begins. recordsEnd is the offset behind its last record, or -1.

@@ -355,6 +355,45 @@ func TestACompactedBatchThatCannotBeReadExpiresWhole(t *testing.T) {
 	}
 }
 
+func TestAnExtentWithoutRecordsKeepsNoExpiredRecordBehindIt(t *testing.T) {
+	// The markers are uploaded now, as after a rewrite. A record of that age follows them.
+	for age, want := range map[time.Duration]int64{2 * day: 3, day / 2: 0} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+		w.play(k, "m|m|")
+		w.write(k, 100, w.unix()-ms(age))
+		w.play(k, "|r|")
+
+		due := w.unix() + ms(day) + 1
+		if want == 0 {
+			due -= ms(age)
+		}
+
+		v, _ := w.set.View(k)
+		l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+		if err := l.run(t.Context()); err != nil || l.start != want || l.due != due {
+			t.Errorf("with a record of %v: expected the log to begin at %d until %d, found %d until %d, %v", age, want, due, l.start, l.due, err)
+		}
+	}
+}
+
+func TestACompactedCopyExpiresOnlyOnceItIsUploaded(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1, MirrorEnded: w.unix()})
+	w.write(k, 100, w.unix()-ms(2*day))
+
+	for _, want := range []int64{0, 1} {
+		v, _ := w.set.View(k)
+		v.Config = map[string]string{"cleanup.policy": "compact,delete"}
+
+		l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+		if err := l.run(t.Context()); err != nil || l.start != want {
+			t.Errorf("expected the log to begin at %d, found %d, %v", want, l.start, err)
+		}
+		w.seal()
+	}
+}
+
 // Offsets 0 to 3 are one batch, of which compaction leaves 0 and 1. Offset 4 is removed, and 5 is younger.
 func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
 	for _, firstRemoved := range []int64{2, 4} {

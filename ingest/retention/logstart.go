@@ -33,6 +33,8 @@ type look struct {
 	table
 	// hole, unless nil, stays in the log.
 	hole *hole
+	// expired is the offset of a record that is known to be too old. Nothing before it holds the log.
+	expired int64
 
 	// start is where the log is to begin. From there on it has bytes, of which the
 	// next to go by size are next, and the next to go by age at due (Unix ms).
@@ -83,7 +85,8 @@ func (l *look) findStart(ctx context.Context) error {
 	}
 	if !kept {
 		l.start, l.freed = max(v.LogStart, v.TieredEnd), v.ColdBytes
-		if l.reached == nil {
+		// Only a mirror writes holes into the tail, and they are found in the store.
+		if mayHideHoles := l.limits.MirrorEnded > 0 && v.MayHaveGaps(); l.reached == nil && !mayHideHoles {
 			l.tail()
 		} else {
 			l.due = l.now
@@ -209,8 +212,10 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 		rest = max(rest, l.limits.MirrorEnded)
 		// The extent in which the log begins may have nothing but the headers that a purge has left.
 		if x.MaxTimestamp < 0 && x.FirstOffset >= l.view.LogStart { // so are all of its batches
-			l.due = l.end(rest)
-			return x.FirstOffset, !l.tooOld(rest), nil
+			if l.due = l.end(rest); l.tooOld(rest) {
+				return x.FirstOffset, false, nil
+			}
+			return l.unlessExpiredFollows(ctx, x.FirstOffset)
 		}
 	}
 	first = x.FirstOffset
@@ -236,8 +241,9 @@ func (l *look) inside(ctx context.Context, x *index.Extent) (first int64, kept b
 		}
 		return !kept
 	})
-	if !kept && markers != never {
-		first, kept, l.due = markers, true, l.end(rest)
+	if err == nil && !kept && markers != never {
+		l.due = l.end(rest)
+		return l.unlessExpiredFollows(ctx, markers)
 	}
 	if err == nil && !sound && !l.tooOld(rest) { // it may come back
 		l.due, kept = l.end(rest), true
