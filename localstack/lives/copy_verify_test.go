@@ -104,6 +104,40 @@ func TestVerifyRefusesACopyThatHasFollowedAnotherSite(t *testing.T) {
 
 		_, err = s.copier(restore.CopyOptions{}).Verify(s.ctx)
 		s.expect(err, restore.ErrCopyRefused, "histories differ")
+
+		// Later checkpoints of the real site do not continue the copy either.
+		for range 3 {
+			s.restoreIn(s.bucket.Store, restore.Options{})
+		}
+		_, err = s.copier(restore.CopyOptions{}).Verify(s.ctx)
+		s.expect(err, restore.ErrCopyRefused, "histories differ")
+	})
+}
+
+func TestACopyOfACopyGoesOnAfterARestoreOfTheCluster(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		offSite := restore.CopyOptions{From: s.to.Store, To: s.duplicate(s.to).Store}
+
+		s.stop()
+		s.restoreIn(s.bucket.Store, restore.Options{})
+		s.must(s.round(restore.CopyOptions{}))
+
+		s.verify(offSite.From, offSite.To)
+		s.must(s.round(offSite))
+	})
+}
+
+func TestVerifyPassesACopyThatIsBehindAPromotionAndAMove(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		behind := s.duplicate(s.to)
+		s.grow(2)
+		s.must(s.round(restore.CopyOptions{}))
+
+		s.stop()
+		s.promote(s.to)
+		s.verify(s.moved(s.to).Store, behind.Store)
 	})
 }
 

@@ -180,7 +180,7 @@ func checkSameSite(ctx context.Context, r *round, promoted *Point) error {
 }
 
 func historiesDiffer(r *round) error {
-	return fmt.Errorf("the source %s was restored from an earlier state than the copy has, so their histories differ. "+
+	return fmt.Errorf("the source %s was restored from an earlier state than the copy has, or the copy has followed another site, so their histories differ. "+
 		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
 }
 
@@ -199,7 +199,7 @@ func foundedFrom(ctx context.Context, r *round) (*Point, error) {
 	if err != nil && !errors.Is(err, object.ErrNotFound) {
 		return nil, err
 	}
-	if err == nil {
+	if err == nil && state.Newest() != nil && state.Newest().Owner != r.newest().Owner { // Else the source is still a copy.
 		point = state.Newest()
 	}
 

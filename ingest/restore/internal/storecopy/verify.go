@@ -71,7 +71,7 @@ func checkSourceLives(ctx context.Context, c *Copier, point *Point) error {
 		return fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
 
-	if err := checkPresentLife(ctx, c, point); err != nil {
+	if promoted, err := checkPresentLife(ctx, c, point); promoted || err != nil {
 		return err
 	}
 
@@ -83,58 +83,61 @@ func checkSourceLives(ctx context.Context, c *Copier, point *Point) error {
 }
 
 // checkPresentLife is for a source that has another life of the cluster than a point. The handover for the point's
-// life is outdated then: after A, B and A again, it names B in both stores.
-func checkPresentLife(ctx context.Context, c *Copier, point *Point) error {
+// life is outdated then: after A, B and A again, it names B in both stores. The results are those of checkGoesOn.
+func checkPresentLife(ctx context.Context, c *Copier, point *Point) (promoted bool, _ error) {
 	present, err := newestReadable(ctx, c.o.From, c.cluster)
 	if err != nil {
-		return fmt.Errorf("the source %s: %w", c.o.From, err)
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
 	if present == nil || present.Owner == point.Owner {
-		return nil
+		return false, nil
 	}
 
 	replacedAt, err := checkNotReplaced(ctx, &round{Copier: c, last: &Point{Owner: present.Owner, Checkpoint: present.Number}}, time.Time{})
 	switch {
 	case errors.Is(err, ErrRefused) && replacedAt.Before(point.AsOf): // It is the store of an earlier site.
-		return nil
+		return false, nil
 	case err != nil:
-		return err
+		return false, err
 	}
 
 	returned, err := hasReturned(ctx, c.o.From, present, point.Owner)
 	if err != nil {
-		return fmt.Errorf("the source %s: %w", c.o.From, err)
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
 	if returned {
-		return fmt.Errorf("the source %s was replaced after the copy's checkpoint %d, and has the cluster again. "+
+		return false, fmt.Errorf("the source %s was replaced after the copy's checkpoint %d, and has the cluster again. "+
 			"Run `thermocline store copy` with the same stores, so that the copy catches up: %w", c.o.From, point.Checkpoint, ErrRefused)
 	}
 
-	follows, err := mayFollow(ctx, c.o.From, present, point)
-	if err != nil {
-		return fmt.Errorf("the source %s: %w", c.o.From, err)
-	}
-	if !follows {
-		return fmt.Errorf("the source %s has not gone on from the copy's checkpoint %d, so their histories differ, as after a copy from a test site. "+
-			"If this source is the cluster's store, keep this copy, and begin another in an empty place: %w", c.o.From, point.Checkpoint, ErrRefused)
-	}
-	return nil
+	return checkGoesOn(ctx, c, point, present)
 }
 
-// mayFollow tells whether a store's present life has replaced that of a point, or has begun after the point.
-func mayFollow(ctx context.Context, store object.Store, present *format.Cut, point *Point) (bool, error) {
-	h, err := ReadHandover(ctx, store, present.Cluster, point.Owner)
-	if err != nil || h.Final() {
-		return err == nil, err
+// checkGoesOn asks, as the copier does, whether the source's present life continues a point. A site that has replaced the point's
+// life may lack some of it, and still mend the rest. promoted tells that the source is that site, and has all of the point.
+func checkGoesOn(ctx context.Context, c *Copier, point *Point, present *format.Cut) (promoted bool, _ error) {
+	h, err := ReadHandover(ctx, c.o.From, c.cluster, point.Owner)
+	if err != nil {
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
 	}
 
-	whole, err := archive.ReadCut(ctx, store, present.Cluster, present.Number)
+	whole, err := archive.ReadCut(ctx, c.o.From, c.cluster, present.Number)
 	if err != nil {
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+	cluster, err := metadata.CutCluster(archive.Rows(whole))
+	if err != nil {
+		return false, fmt.Errorf("the source %s: %w", c.o.From, err)
+	}
+
+	err = checkNewLifeHasAll(ctx, &round{Copier: c, last: point, fresh: []*checkpoint{{Cut: whole, restored: cluster.Restored}}})
+	switch {
+	case h.Final() && errors.Is(err, ErrRefused):
+		return false, nil
+	case !h.Final() || err != nil:
 		return false, err
 	}
-
-	cluster, err := metadata.CutCluster(archive.Rows(whole))
-	return cluster.Restored.Cut > point.Checkpoint, err
+	return h.DecidedIn(ctx, c.o.From, c.cluster, point.Owner)
 }
 
 // hasReturned tells whether another site has replaced a former life in a store, which is now a cluster's again.
