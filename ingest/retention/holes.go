@@ -60,8 +60,10 @@ func (l *look) unlessExpiredFollows(ctx context.Context, from int64) (first int6
 		return from, false, nil
 	}
 
-	found := false
+	var found bool
+	var unread int64
 	note := func(b batch.Batch) (more bool) {
+		unread -= int64(len(b))
 		found = b.LastOffset() >= max(from, l.view.LogStart) && b.Count() > 0 && !b.IsControl()
 		if t := b.MaxTimestamp(); found && l.dated(t) {
 			l.due = min(l.due, l.end(t))
@@ -74,10 +76,14 @@ func (l *look) unlessExpiredFollows(ctx context.Context, from int64) (first int6
 
 	var failed error
 	err := l.store.EachExtent(ctx, l.stored(), from, func(x *index.Extent) bool {
-		if !x.Lost {
-			failed = l.store.EachBatch(ctx, x, note)
+		if x.Lost {
+			return false
 		}
-		return !x.Lost && !found && failed == nil
+
+		// What cannot be read may have young records, and may come back.
+		unread = x.Bytes
+		failed = l.store.EachBatch(ctx, x, note)
+		return !found && failed == nil && unread == 0
 	})
 	return from, from >= l.expired, cmp.Or(err, failed)
 }

@@ -377,6 +377,32 @@ func TestAnExtentWithoutRecordsKeepsNoExpiredRecordBehindIt(t *testing.T) {
 	}
 }
 
+// The object is there, and tells its age. Its records have no timestamps, and a late one follows.
+func TestAnExtentThatCannotBeReadDoesNotPassForOneWithoutRecords(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.write(k, 100, -1)
+	w.seal()
+	w.write(k, 100, w.unix()-ms(2*day))
+	w.seal()
+
+	v, _ := w.set.View(k)
+	l := look{store: firstDamaged{w.reader}, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+	if err := l.run(t.Context()); err != nil || l.start != 0 {
+		t.Errorf("expected the log to begin at 0, found %d, %v", l.start, err)
+	}
+}
+
+// firstDamaged has no batches in the first extent, as a reader that finds a wrong checksum.
+type firstDamaged struct{ *index.Reader }
+
+func (d firstDamaged) EachBatch(ctx context.Context, x *index.Extent, fn func(batch.Batch) bool) error {
+	if x.FirstOffset == 0 {
+		return nil
+	}
+	return d.Reader.EachBatch(ctx, x, fn)
+}
+
 func TestACompactedCopyExpiresOnlyOnceItIsUploaded(t *testing.T) {
 	w, k := newWorld(t, 1), key(1, 0)
 	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1, MirrorEnded: w.unix()})
