@@ -128,6 +128,26 @@ func TestACopyOfACopyGoesOnAfterARestoreOfTheCluster(t *testing.T) {
 	})
 }
 
+// The other site is restored in a clone of the bucket, so it has no id, as one that 0.3.0 has promoted.
+func TestACopyDoesNotFollowACopyOfASiteThatHadLess(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		other := s.duplicate(s.bucket)
+
+		p := s.history.partitions()[0]
+		s.write(p, nil)
+		s.writable(p.key()).upload()
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		s.restoreIn(other.Store, restore.Options{})
+		ofOther := memory.New(memory.Options{})
+		s.must(s.round(restore.CopyOptions{From: other.Store, To: ofOther}))
+
+		s.expect(s.round(restore.CopyOptions{From: ofOther}), restore.ErrCopyRefused, "histories differ")
+	})
+}
+
 func TestVerifyPassesACopyThatIsBehindAPromotionAndAMove(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))

@@ -171,12 +171,34 @@ func checkSameSite(ctx context.Context, r *round, promoted *Point) error {
 	// A promotion by version 0.3.0 has no id, and shows only in the point that it was founded from.
 	sameID := copied.Restored.Promoted.Site == r.newest().restored.Promoted.Site
 	promotedSince := promoted != nil && promoted.Checkpoint >= copied.Restored.Cut
+
+	if promotedSince && promoted.Owner == r.newest().Owner { // The source is still a copy, so its point shows no promotion.
+		followed, err := hasFollowed(ctx, r)
+		if err != nil {
+			return fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+		promotedSince = !followed
+	}
 	if sameID && !promotedSince {
 		return nil
 	}
 
 	return fmt.Errorf("the source %s is another site than the copy has, and was not promoted from a copy of that one, so their histories differ. "+
 		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
+}
+
+// hasFollowed tells that a source which is a copy has come at least as far as this one, and has gone on with a descendant of that life.
+func hasFollowed(ctx context.Context, r *round) (bool, error) {
+	if !slices.Contains(r.newest().restored.Former.List(), cmp.Or(r.last.Owner, FirstOwner)) {
+		return false, nil
+	}
+
+	for _, reach := range r.last.Shards {
+		if has, err := HasLastSegment(ctx, r.o.From, r.cluster, reach); !has {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 func historiesDiffer(r *round) error {
@@ -199,7 +221,7 @@ func foundedFrom(ctx context.Context, r *round) (*Point, error) {
 	if err != nil && !errors.Is(err, object.ErrNotFound) {
 		return nil, err
 	}
-	if err == nil && state.Newest() != nil && state.Newest().Owner != r.newest().Owner { // Else the source is still a copy.
+	if err == nil {
 		point = state.Newest()
 	}
 
