@@ -66,15 +66,24 @@ func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 	m.commit(m.source, "current", 2)
 	m.commit(m.source, "deleted", 2)
 
-	// This group stands before the marker of a transaction whose records have expired.
+	// A transaction's record has expired. Its marker goes with it here, and the group before that marker would be out of range.
 	m.create("paid", 1, "retention.ms=3600000")
 	payer := m.client(m.from, kgo.TransactionalID("payer"))
 	must(t, payer.BeginTransaction())
 	must(t, payer.ProduceSync(ctx, &kgo.Record{Topic: "paid", Timestamp: time.Now().Add(-2 * time.Hour)}).FirstErr())
 	must(t, payer.EndTransaction(ctx, kgo.TryCommit))
-	var paid kadm.Offsets
-	paid.AddOffset("paid", 0, 1, -1)
-	must(t, m.source.CommitAllOffsets(ctx, "current", paid))
+	must(t, faults.Until(ctx, "the source has the marker", func() error {
+		ends, err := m.source.ListCommittedOffsets(ctx, "paid")
+		if end, _ := ends.Lookup("paid", 0); end.Offset < 2 {
+			return errors.Join(err, errors.New("the transaction is open"))
+		}
+		return nil
+	}))
+	for group, offset := range map[string]int64{"idle": 1, "current": 2} {
+		var paid kadm.Offsets
+		paid.AddOffset("paid", 0, offset, -1)
+		must(t, m.source.CommitAllOffsets(ctx, group, paid))
+	}
 
 	m.mustMirror("--once")
 	_, err := m.source.DeleteGroup(ctx, "deleted")
@@ -84,7 +93,10 @@ func TestCutOverNamesUnreadRecordsThatExpire(t *testing.T) {
 	for _, flag := range []string{"--verify", "--cut-over"} {
 		out, err := m.mirror(ctx, flag)
 		if err == nil || !strings.Contains(out, `group "nightly" in orders/0: it has yet to read the offsets 1 to 1`) || strings.Contains(out, "current") {
-			t.Errorf("%s: expected a refusal for the group nightly alone, found %v: %s", flag, err, out)
+			t.Errorf("%s: expected a refusal for the group nightly, and none for current, found %v: %s", flag, err, out)
+		}
+		if !strings.Contains(out, `group "idle" in paid/0: retention can delete its offset 1`) {
+			t.Errorf("%s: expected a refusal for the group before the marker, found %s", flag, out)
 		}
 	}
 	m.mustMirror("--cut-over", "--quiet-for=0", "--accept-loss")
