@@ -178,6 +178,21 @@ func (c *cluster) checkDescribeRight(ctx context.Context, topic string) error {
 	return err
 }
 
+// topicConfigs returns the settings of topics. If one is denied, kadm fails for all of them and names none, so each is then asked for.
+func (c *cluster) topicConfigs(ctx context.Context, topics []string) (kadm.ResourceConfigs, error) {
+	configs, err := c.DescribeTopicConfigs(ctx, topics...)
+	if !errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return configs, err
+	}
+
+	for _, name := range topics {
+		if _, denied := c.DescribeTopicConfigs(ctx, name); errors.Is(denied, kerr.TopicAuthorizationFailed) {
+			return nil, fmt.Errorf("the user lacks %v on topic %s: grant that, or leave it out (--exclude): %w", kadm.OpDescribeConfigs, name, denied)
+		}
+	}
+	return nil, err
+}
+
 // checkCommitRight commits in a partition that no topic has. The target looks at the right first, and changes nothing.
 func (c *cluster) checkCommitRight(ctx context.Context, group string, in *log) error {
 	var nowhere kadm.Offsets

@@ -45,6 +45,28 @@ func TestARightThatWasNeverGrantedIsNamed(t *testing.T) {
 	}
 }
 
+func TestTheTopicWhoseSettingsAreDeniedIsNamed(t *testing.T) {
+	t.Parallel()
+
+	for _, side := range []string{"source", "target"} {
+		clusters := map[string]*cluster{"source": startBroker(t), "target": startBroker(t)}
+		clusters[side] = startBrokerWith(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+		for _, name := range []string{"a", "b", "c"} {
+			_, err := clusters["source"].CreateTopic(t.Context(), 1, 1, nil, name)
+			must(t, err)
+		}
+
+		m := newTestMirror(t, clusters["source"], clusters["target"], "a|b|c", "g")
+		must(t, m.catchUp(t.Context()))
+		allowOnly(t, clusters[side], kadm.NewACLs().Topics("b"), kadm.OpRead)
+
+		says := "settings in the " + side + ": the user lacks DESCRIBE_CONFIGS on topic b:"
+		if err := m.catchUp(t.Context()); !strings.Contains(fmt.Sprint(err), says) {
+			t.Errorf("expected %q, found %v", says, err)
+		}
+	}
+}
+
 // The right may have been granted meanwhile. The step has failed all the same.
 func TestARefusalStaysAFailureIfNoRightIsLacking(t *testing.T) {
 	t.Parallel()

@@ -168,11 +168,11 @@ func names(topics []*topic) []string {
 
 // sort finds out what the target's topics of the same names are.
 func (m *mirror) sort(ctx context.Context, s *survey, topics []*topic) error {
-	from, err := m.source.DescribeTopicConfigs(ctx, names(topics)...)
+	from, err := m.source.topicConfigs(ctx, names(topics))
 	if err != nil {
 		return fmt.Errorf("settings in the source: %w", err)
 	}
-	to, err := m.target.DescribeTopicConfigs(ctx, names(topics)...)
+	to, err := m.target.topicConfigs(ctx, names(topics))
 	if err != nil {
 		return fmt.Errorf("settings in the target: %w", err)
 	}

@@ -240,7 +240,7 @@ func (c *cluster) checkLeftBehind(ctx context.Context, s *survey) {
 func (c *cluster) mirrorsAmong(ctx context.Context, topics []string) (map[string]config, error) {
 	mirrors := map[string]config{}
 	for some := range slices.Chunk(topics, namesAtOnce) {
-		configs, err := c.DescribeTopicConfigs(ctx, some...)
+		configs, err := c.topicConfigs(ctx, some)
 		if err != nil {
 			return nil, err
 		}
