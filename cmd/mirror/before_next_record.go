@@ -76,7 +76,8 @@ func (c *cluster) canPass(ctx context.Context, p *pair, next, record int64, firs
 	var expired, beyond bool
 	var ageErr, sizeErr error
 	if offset < first.Offset {
-		if expired = p.hasExpired(timestamp); !expired { // It may age with the records before it.
+		// It may age with the records before it. No look-up shows those below the log's start.
+		if expired = p.hasExpired(timestamp) || p.to.start > 0; !expired {
 			expired, ageErr = c.followsExpired(ctx, p, next, first)
 		}
 	}

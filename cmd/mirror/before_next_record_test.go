@@ -68,6 +68,38 @@ func TestAGroupThatHasReadEverythingIsNamedIfTheLastMarkerCanGo(t *testing.T) {
 	}
 }
 
+// The expired record at 0 is trimmed, and still gives the marker at 1 its age.
+func TestAGroupBeforeAMarkerThatBeginsTheLogIsNamed(t *testing.T) {
+	t.Parallel()
+	source := startBroker(t)
+	created, err := source.CreateTopic(t.Context(), 1, 1, map[string]*string{"retention.ms": new("-1")}, "t")
+	must(t, err)
+
+	producer := connect(t, source.raw.OptValue(kgo.SeedBrokers).([]string)[0], kgo.TransactionalID("t")).raw
+	for _, at := range []time.Time{time.Now().Add(-2 * time.Hour), time.Now()} {
+		must(t, producer.BeginTransaction())
+		must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Timestamp: at}).FirstErr())
+		must(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+	}
+
+	marker := kadm.Offsets{"t": {0: {Topic: "t", TopicID: created.ID, At: 1, LeaderEpoch: -1}}}
+	must(t, source.CommitAllOffsets(t.Context(), "g", marker))
+	m := newTestMirror(t, source, startBroker(t), "t", "g")
+	_, err = m.run(t.Context(), false, func(r *round) bool { return r.whole && r.pairs[0].to.end == 4 })
+	must(t, err)
+
+	_, err = source.DeleteRecords(t.Context(), marker)
+	must(t, err)
+	r, err := m.run(t.Context(), false, func(r *round) bool { return r.whole && r.pairs[0].to.start == 1 })
+	must(t, err)
+
+	r.pairs[0].retentionMillis = time.Hour.Milliseconds()
+	m.checkRetention(t.Context(), &r.survey, r.groups)
+	if found := r.first(); !strings.Contains(fmt.Sprint(found), "retention can delete its offset 1") {
+		t.Errorf("expected a refusal, found %v", found)
+	}
+}
+
 // The source has compacted the offsets before 2 away. All records of these logs have expired.
 func TestOnlyRecordsAndMarkersThatTheCopyStillHasPutAGroupOfACompactedTopicOutOfRange(t *testing.T) {
 	for log, want := range map[string]bool{"a=1 b=1 b=2": true, "Ta=1 commit b=2": true, "a=1 gap b=2": false} {
