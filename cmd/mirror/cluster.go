@@ -3,6 +3,7 @@ package mirror
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -179,7 +180,7 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 		b, after, err := batch.Next(rest)
 		switch {
 		case errors.Is(err, batch.ErrTruncated):
-			return nil
+			return checkCutOffFollows(rest, next)
 		case errors.Is(err, batch.ErrMagic) && bytes.HasPrefix(rest, zeroedHead[:]):
 			return errZeroed
 		case errors.Is(err, batch.ErrMagic) && rest[len(zeroedHead)-1] > 1:
@@ -195,12 +196,30 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 		case b.CheckCRC() != nil:
 			return fmt.Errorf("the checksum of the batch at offset %d does not match: %w", b.BaseOffset(), errDamaged)
 		case b.BaseOffset() < next: // The checksum leaves that out.
-			return fmt.Errorf("expected a batch at offset %d or later, found one at %d: %w", next, b.BaseOffset(), errDamaged)
+			return outOfOrder(next, b.BaseOffset())
 		case b.LastOffset() >= r.offset:
 			r.batches = append(r.batches, b)
 		}
 		rest, next = after, b.LastOffset()+1
 	}
+}
+
+// checkCutOffFollows holds the base offset of a batch that was cut off against the one before it.
+// If that one's offset is too high, the next read would begin behind batches that are intact.
+func checkCutOffFollows(cutOff []byte, next int64) error {
+	const offsetBytes = 8
+	if len(cutOff) < offsetBytes {
+		return nil
+	}
+
+	if base := int64(binary.BigEndian.Uint64(cutOff)); base < next {
+		return outOfOrder(next, base)
+	}
+	return nil
+}
+
+func outOfOrder(next, found int64) error {
+	return fmt.Errorf("expected a batch at offset %d or later, found one at %d: %w", next, found, errDamaged)
 }
 
 // write is one partition's share of a request that brings copies.

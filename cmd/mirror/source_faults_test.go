@@ -46,6 +46,17 @@ func TestADamagedBatchFailsTheReadThatHasIt(t *testing.T) {
 	}
 }
 
+func TestARaisedOffsetOfTheLastWholeBatchFailsTheRead(t *testing.T) {
+	for base, want := range map[int64]error{5: nil, 37: errDamaged} {
+		response := kmsg.NewFetchResponseTopicPartition()
+		response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), batch.Gap(base, base+4, 0), batch.Gap(9, 12, 0)[:20])
+
+		if err := new(read).take(&response); !errors.Is(err, want) {
+			t.Errorf("at offset %d: expected %v, found %v", base, want, err)
+		}
+	}
+}
+
 func TestAMalformedBatchIsNotSentAgainAndAgain(t *testing.T) {
 	if err := ifMalformed(refused(kerr.CorruptMessage, "offset 5")); !lasts(err) || !strings.Contains(err.Error(), "--exclude") {
 		t.Errorf("expected a lasting failure with a remedy, found %v", err)
