@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -344,6 +345,10 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	if err != nil {
 		return m.withLackingRights(ctx, err)
 	}
+	if err := m.checkOneSource(mirrors); err != nil {
+		return err
+	}
+
 	topics := slices.Sorted(maps.Keys(mirrors))
 	if len(topics) == 0 {
 		m.say.line("warning: the target shows no mirror that is chosen: unless all have been cut over, see --topics, and whether its user may describe them")
@@ -374,4 +379,22 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 		}
 	}
 	return m.release(ctx, topics, nil)
+}
+
+// checkOneSource keeps the loss of one source from opening the copies of another. A lost one cannot be asked for its id.
+func (m *mirror) checkOneSource(mirrors map[string]config) error {
+	bySource := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(mirrors)) {
+		source, _, _ := strings.Cut(mirrors[name].value(settings.MirrorOf), "/")
+		bySource[source] = append(bySource[source], name)
+	}
+	if len(bySource) < 2 || !m.allTopics() {
+		return nil
+	}
+
+	var lists []string
+	for _, source := range slices.Sorted(maps.Keys(bySource)) {
+		lists = append(lists, fmt.Sprintf("cluster %q has %.300s", source, strings.Join(bySource[source], ", ")))
+	}
+	return stuck("the target mirrors several clusters: choose the topics of the lost one with --topics. Nothing was opened. " + strings.Join(lists, "; "))
 }

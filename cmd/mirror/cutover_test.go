@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"thermocline/metadata/settings"
 )
 
 // overlap is a hook that holds back the answer to a commit until a second one has been sent.
@@ -133,5 +135,26 @@ func TestTheRightsOnTopicsAreCheckedAgainAfterTheWait(t *testing.T) {
 
 	if _, err := m.awaitQuiet(t.Context(), 0); !strings.Contains(fmt.Sprint(err), "lacks [WRITE]") {
 		t.Errorf("expected a refusal, found %v", err)
+	}
+}
+
+func TestTheLossOfOneSourceOpensNoCopyOfAnother(t *testing.T) {
+	t.Parallel()
+	target := startBroker(t)
+
+	for _, topic := range []string{"a", "b"} {
+		_, err := target.CreateTopic(t.Context(), 1, 1, map[string]*string{settings.MirrorOf: new("source-" + topic + "/id")}, topic)
+		must(t, err)
+	}
+
+	err := newTestMirror(t, nil, target, ".*", ".*").abandonSource(t.Context())
+	if want := `cluster "source-a" has a; cluster "source-b" has b`; !strings.Contains(fmt.Sprint(err), want) {
+		t.Fatalf("expected %q, found %v", want, err)
+	}
+
+	must(t, newTestMirror(t, nil, target, "a", ".*").abandonSource(t.Context()))
+	left, err := target.mirrorsAmong(t.Context(), []string{"a", "b"})
+	if err != nil || len(left) != 1 || left["b"] == nil {
+		t.Errorf("expected only b to stay a mirror, found %v and %v", left, err)
 	}
 }
