@@ -12,6 +12,7 @@ import (
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
+	"thermocline/tiering/object/memory"
 )
 
 // restoreToBeforeThePromotion does that at the promoted site. It returns a backup from between the two.
@@ -94,4 +95,85 @@ func TestACopierMayStartBeforeTheClusterHasShards(t *testing.T) {
 			s.failf("expected a whole copy, found %q", problems)
 		}
 	})
+}
+
+// restoreAndStart makes a store the cluster's, whose brokers have stopped.
+func (s scene) restoreAndStart(store *memory.Store) {
+	s.bucket.Store = store
+	s.sleep(3 * time.Minute)
+	s.restoreIn(store, restore.Options{})
+	s.sleep(time.Second)
+	s.must(s.start(s.join()))
+}
+
+func (s scene) expectOtherHistory() {
+	_, err := s.copier(restore.CopyOptions{}).Verify(s.ctx)
+	s.expect(err, restore.ErrCopyRefused, "histories differ")
+	s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyRefused, "histories differ")
+}
+
+func TestACopyDoesNotFollowABucketThatWasPutBackAndRestored(t *testing.T) {
+	for name, c := range map[string]struct {
+		checkpoint bool
+		restores   int
+	}{
+		"without the last segment":             {false, 1},
+		"without the last segment, twice":      {false, 2},
+		"without the last checkpoint":          {true, 1},
+		"beyond that checkpoint's number then": {true, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				older := s.duplicate(s.bucket)
+
+				p := s.history.partitions()[0]
+				s.write(p, nil)
+				s.writable(p.key()).upload()
+				if c.checkpoint {
+					s.checkpoint()
+				}
+				s.must(s.round(restore.CopyOptions{}))
+
+				for range c.restores {
+					s.stop()
+					s.restoreAndStart(older.Store)
+					s.checkpoint()
+				}
+				s.expectOtherHistory()
+			})
+		})
+	}
+}
+
+// Somebody has restored a clone of the bucket, and given its copier the cluster's copy.
+func TestACopyOfACloneDoesNotFollowARestoreOfTheCluster(t *testing.T) {
+	for name, expired := range map[string]bool{"with the checkpoint of that number": false, "without it": true} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+				own, clone := s.bucket.Store, s.duplicate(s.bucket).Store
+				member := s.stop()
+
+				s.restoreAndStart(clone)
+				s.checkpoint()
+				s.stop()
+				s.must(s.round(restore.CopyOptions{}))
+
+				s.bucket.Store = own
+				s.must(s.start(member))
+				for range 6 {
+					s.sleep(time.Minute)
+					s.checkpoint()
+				}
+				s.stop()
+
+				s.restoreAndStart(own)
+				s.checkpoint()
+				if expired {
+					s.bucket.take(format.CutKey(clusterID, s.plan(s.to.Store).Cut.Number))
+				}
+				s.expectOtherHistory()
+			})
+		})
+	}
 }

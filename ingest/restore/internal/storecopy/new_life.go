@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"thermocline/ingest/archive"
@@ -180,11 +181,68 @@ func checkSameSite(ctx context.Context, r *round, promoted *Point) error {
 		promotedSince = !followed
 	}
 	if sameID && !promotedSince {
-		return nil
+		return checkRestoredFromCopied(ctx, r)
 	}
 
 	return fmt.Errorf("the source %s is another site than the copy has, and was not promoted from a copy of that one, so their histories differ. "+
 		"Keep this copy, and begin another in an empty place: %w", r.o.From, ErrRefused)
+}
+
+// checkRestoredFromCopied is for a source whose lives are all of one site. Two stores can still have parted: a restored clone of the
+// bucket is no other site, and neither is one that was put back from a snapshot, and restored then.
+func checkRestoredFromCopied(ctx context.Context, r *round) error {
+	last, next, err := whereLifeEnds(ctx, r)
+	if err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+
+	if last == nil {
+		// A restore by version 0.3.0 records no former lives, and a full list may have dropped the copy's.
+		former := r.newest().restored.Former.List()
+		isComplete := len(former) > 0 && len(former) < len(metadata.Owners{})
+		if next == r.last.Checkpoint || isComplete && !slices.Contains(former, cmp.Or(r.last.Owner, FirstOwner)) {
+			return historiesDiffer(r)
+		}
+		return nil
+	}
+
+	// The checkpoint that a restore has written keeps the segments of the life before. Without it they may have been merged away.
+	if next != last.Number+1 {
+		return nil
+	}
+
+	err = checkLastRecords(ctx, r.Copier, r.last, last, slices.Sorted(maps.Keys(r.last.Shards)))
+	if errors.Is(err, errBehind) { // That life will come no further.
+		return historiesDiffer(r)
+	}
+	return err
+}
+
+// whereLifeEnds looks at the source's checkpoints from the copy's last one on. It returns the last
+// that is of the copy's life, or nil, and the number of the first that is not.
+func whereLifeEnds(ctx context.Context, r *round) (last *format.Cut, next uint64, _ error) {
+	cuts, err := archive.Cuts(ctx, r.o.From, r.cluster)
+	if err != nil {
+		return nil, 0, err
+	}
+
+	for _, info := range slices.Backward(cuts) {
+		if info.Number < r.last.Checkpoint {
+			continue
+		}
+
+		head, err := archive.ReadHead(ctx, r.o.From, r.cluster, info.Number)
+		switch {
+		case lost(err):
+		case err != nil:
+			return nil, 0, err
+		case head.Owner != r.last.Owner:
+			return last, head.Number, nil
+		default:
+			last = head
+		}
+	}
+	return last, 0, nil
 }
 
 // hasFollowed tells that a source which is a copy has come at least as far as this one, and has gone on with a descendant of that life.
