@@ -56,7 +56,8 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		fmt.Fprintln(said, "It had no records then: --to names an earlier time.")
 	}
 	const unuploaded = "warning: only uploaded records return, and a deletion uploads nothing. Those of the last tiering.segment.ms (30 s by default) " +
-		"before the deletion or that time may be missing, and more if the store was unavailable.\n"
+		"before the deletion or that time may be missing, and more if the store was unavailable.\n" +
+		"warning: records that were trimmed in the last minutes before that may return. Trim them again.\n"
 	_, _ = fmt.Fprint(said, unuploaded) // The records do not depend on it.
 
 	if settings.TableOf(topic.Config).Outlives() {

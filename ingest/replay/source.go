@@ -339,9 +339,7 @@ func (t *Topic) add(v *partition.View, lenders map[uint32]*format.Manifest, comm
 
 // complete adds what a topic's row has and snapshots are too old for: settings, and partitions without records.
 func (t *Topic) complete(row *metadata.Topic) {
-	if len(row.Config) > 0 {
-		t.Config = row.Config
-	}
+	t.Config = row.Config
 	has := map[int32]bool{}
 	for _, p := range t.Partitions {
 		has[p.Number] = true

@@ -101,3 +101,12 @@ func TestATopicThatOnlyACheckpointHasIsEmpty(t *testing.T) {
 		t.Errorf("expected two empty partitions, found %+v with %q", topic, got)
 	}
 }
+
+// The setting was removed after the snapshot. It would delete the records of a topic that is restored.
+func TestACheckpointWithoutSettingsOverrulesTheSnapshot(t *testing.T) {
+	topic := &Topic{Config: map[string]string{"retention.bytes": "1000"}}
+
+	if topic.complete(&metadata.Topic{}); len(topic.Config) > 0 {
+		t.Errorf("expected no settings, found %v", topic.Config)
+	}
+}
