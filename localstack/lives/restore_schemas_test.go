@@ -34,6 +34,11 @@ func TestARestoreFromACopyNamesEachLostSchema(t *testing.T) {
 			if lost := lostIn(harmed); len(lost) != 1 || !strings.Contains(lost[0].Reason, key) {
 				s.failf("expected that %s is named, found %v", key, lost)
 			}
+
+			harmed.write(key, []byte("lost\n"))
+			if lost := lostIn(harmed); len(lost) != 1 || !strings.Contains(lost[0].Reason, key) {
+				s.failf("expected that the truncated %s is named, found %v", key, lost)
+			}
 		}
 	})
 }

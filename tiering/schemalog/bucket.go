@@ -73,6 +73,9 @@ func (b bucket) readEntry(ctx context.Context, number uint64) (line []byte, err 
 		if line, err = b.read(ctx, b.entryKey(number)); err == nil {
 			_, err = decode(line, number)
 		}
+		if errors.Is(err, object.ErrCorrupt) { // A directory says that of a truncated file.
+			err = fmt.Errorf("%w: %w", schema.ErrDamaged, err)
+		}
 		if !errors.Is(err, schema.ErrDamaged) {
 			break
 		}

@@ -40,8 +40,8 @@ type inventory struct {
 	ownerKnown bool
 	// openEnded asks for all later segments and table versions that the other store has, since no point says how far they go.
 	openEnded bool
-	// listedIsEnough passes over the schema entries that the store lists. It is for an inventory without another store.
-	listedIsEnough bool
+	// plausible are the keys of the schema entries that need not be read.
+	plausible map[string]bool
 
 	// check is called with each object. Several goroutines call it, and the functions below.
 	check func(context.Context, item) (intact bool, err error)
@@ -268,11 +268,11 @@ func (v *inventory) schemas(ctx context.Context, last uint64) error {
 	}
 
 	for number := uint64(1); number <= last && ctx.Err() == nil; number++ {
-		i, isListed := slices.BinarySearch(listed, number)
-		if isListed && v.listedIsEnough {
+		if v.plausible[schemalog.EntryKey(v.cluster, number)] {
 			continue
 		}
 
+		i, _ := slices.BinarySearch(listed, number)
 		end := last
 		if i < len(listed) {
 			end = min(end, listed[i]-1)
