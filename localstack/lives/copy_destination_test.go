@@ -87,6 +87,18 @@ func TestVerifyDoesNotCallAFailingCopyTheSource(t *testing.T) {
 	})
 }
 
+func TestVerifyPointsToTheDrillWhileTheSourceIsAway(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+
+		away := faulty.New(s.bucket.Store, 1)
+		away.SetHook(func(faulty.Op) error { return faulty.ErrAway })
+
+		_, err := s.copier(restore.CopyOptions{From: away}).Verify(s.ctx)
+		s.expect(err, faulty.ErrAway, "promote --drill")
+	})
+}
+
 func TestVerifyRefusesAStoreThatTheClusterHasLeft(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))

@@ -169,7 +169,7 @@ func (v *verifier) prepare(ctx context.Context, point *Point, unmarked bool) err
 
 	newest, err := newestReadable(ctx, v.o.From, v.cluster)
 	if err != nil {
-		return fmt.Errorf("the source %s: %w", v.o.From, err)
+		return fmt.Errorf("the source %s: %w. Nothing was checked: `thermocline promote --drill` checks a copy without its source", v.o.From, err)
 	}
 	if newest != nil {
 		if err := checkNotPutBack(ctx, v.Copier, point, newest); err != nil {
@@ -217,7 +217,8 @@ func wholePoint(ctx context.Context, store object.Store, cluster string) (*Point
 	state, err := ReadState(ctx, store, cluster)
 	switch {
 	case errors.Is(err, object.ErrNotFound) && len(cuts) == 0: // A copier of 0.3.0 writes its state only with the first checkpoint.
-		return nil, fmt.Errorf("expected a copy, found no checkpoint (%w). If `thermocline store copy` has begun to fill it, let that end, or run it again", err)
+		return nil, fmt.Errorf("expected a copy, found no checkpoint (%w). If `thermocline store copy` has begun to fill it, let that end, or run it again. "+
+			"If it was whole before, its %s may be damaged: delete that, and run --verify", err, format.MarkerKey)
 	case errors.Is(err, object.ErrNotFound):
 		return nil, fmt.Errorf("expected a copy, found no state of one. It is a cluster's store, or has lost that (%w). %s", err, anotherCopy)
 	case err != nil:
