@@ -188,6 +188,51 @@ func TestTrimsAndGroupsThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 	}
 }
 
+// The promoted site goes by the retention that the copy has.
+func TestRecordsThatARaisedRetentionKeepsAtTheOldSiteAreNamed(t *testing.T) {
+	for _, raised := range []bool{false, true} {
+		t.Run(fmt.Sprint("raised=", raised), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				p := s.history.partitions()[0]
+				raise := func() {
+					_, err := metadata.UpdateTopic(s.ctx, s.broker.etcd, p.topic.name, func(row *metadata.Topic) error {
+						row.Config = map[string]string{"retention.ms": "31536000000"}
+						return nil
+					})
+					s.must(err)
+				}
+
+				var expected []string
+				s.must(s.round(restore.CopyOptions{}))
+				if raised {
+					raise()
+					expected = []string{"topic " + p.topic.name + ", partition 0, offsets 0 to 4"}
+				}
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+				s.stop()
+
+				old := s.bucket.Store
+				s.promote(s.to)
+				s.bucket.Store = s.to.Store
+				s.must(s.start(s.join()))
+				s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: 5})
+				if raised { // The operator repeats the change, too late.
+					raise()
+				}
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+
+				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, old)
+				s.must(err)
+				if !slices.Equal(remainder.Expired, expected) || len(remainder.Changes) > 0 || remainder.Empty() == raised {
+					s.failf("expected only %q, found %+v", expected, remainder)
+				}
+			})
+		})
+	}
+}
+
 func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
 	for _, copied := range []bool{false, true} {
 		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {
