@@ -199,6 +199,7 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	}
 
 	p.warnOfFile(plan, promotion.Say)
+	warnOfSnapshots(plan.Topics, promotion.Say)
 
 	outcome := "and nothing was lost"
 	if !report.Lossless {
@@ -248,6 +249,7 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	promotion.Say(jobsWithOwnPositions)
 	promotion.Say("The copy is promoted. Start the brokers here, unless they wait already, and point the clients here.")
 	p.warnOfFile(plan, promotion.Say)
+	warnOfSnapshots(plan.Topics, promotion.Say)
 	warnOfEarlierSite(promotion)
 	if !promotion.OldFenced {
 		promotion.Say("The old site refuses writes only if its store.copy.url reaches this store. When its own store is back, and before its brokers start, run this again with --old-store.")
@@ -262,7 +264,6 @@ func (p *promoting) showDryRun(cmd *cobra.Command, promotion *restore.Promotion,
 	}
 
 	o := promotion.Options(ctx)
-	o.Say = nil // no progress
 	plan, err := restore.Look(ctx, o)
 	if err != nil {
 		return err
@@ -277,6 +278,7 @@ func (p *promoting) showDryRun(cmd *cobra.Command, promotion *restore.Promotion,
 	}
 
 	p.warnOfFile(plan, promotion.Say)
+	warnOfSnapshots(plan.Topics, promotion.Say)
 	cmd.PrintErrln("Nothing was changed.")
 	return report.incomplete("would be promoted", "put them back first")
 }

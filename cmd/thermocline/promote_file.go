@@ -12,6 +12,7 @@ import (
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 )
 
 // warnOfFile compares the broker of --config with those of the old site.
@@ -46,5 +47,22 @@ func warnOfSameID(c *config.Config, old []*metadata.Broker, say func(format stri
 			say("WARNING: both sites have a broker %d. Consumers of librdkafka before 2.16 keep its old address, and stop within a minute. "+
 				"Restart them after the promotion, unless this site gets other ids before it: see \"What clients need\" in docs/second-site.md", b.ID)
 		}
+	}
+}
+
+// warnOfSnapshots names the tables that keep their snapshots for longer than the default. No copy has those.
+func warnOfSnapshots(topics []*metadata.Topic, say func(format string, args ...any)) {
+	usual := settings.TableOf(nil).SnapshotAge
+
+	var names []string
+	for _, t := range topics {
+		if table := settings.TableOf(t.Config); table.Enabled() && table.SnapshotAge > usual {
+			names = append(names, t.Name)
+		}
+	}
+
+	if len(names) > 0 {
+		say("WARNING: time travel begins anew here. Only the old store has the earlier snapshots of these tables, so keep it as it is while you need them: %s",
+			strings.Join(names, ", "))
 	}
 }

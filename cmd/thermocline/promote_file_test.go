@@ -11,6 +11,7 @@ import (
 
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 )
 
@@ -76,13 +77,30 @@ func TestAMisspeltSettingStopsAPlannedPromotionUnlessItIsDecided(t *testing.T) {
 	}
 }
 
-func warningsOfFile(t *testing.T, settings string, old []*metadata.Broker) (said string) {
+func warningsOfFile(t *testing.T, lines string, old []*metadata.Broker) (said string) {
 	var p promoting
 	p.file = filepath.Join(t.TempDir(), "broker.yaml")
-	if err := os.WriteFile(p.file, []byte(settings+"\nstore.url: file:///copy\n"), 0o600); err != nil {
+	if err := os.WriteFile(p.file, []byte(lines+"\nstore.url: file:///copy\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
 	p.warnOfFile(&restore.Plan{Cut: &format.Cut{}, Brokers: old}, func(format string, args ...any) { said += fmt.Sprintf(format, args...) })
 	return said
+}
+
+func TestPromoteNamesTheTablesThatKeepSnapshotsForLong(t *testing.T) {
+	topics := []*metadata.Topic{
+		{Name: "usual", Config: map[string]string{settings.TableValues: "text"}},
+		{Name: "long", Config: map[string]string{settings.TableValues: "text", settings.TableSnapshots: "86400000"}},
+		{Name: "off", Config: map[string]string{settings.TableSnapshots: "86400000"}},
+	}
+
+	var said string
+	say := func(format string, args ...any) { said += fmt.Sprintf(format, args...) }
+	if warnOfSnapshots(topics[:1], say); said != "" {
+		t.Errorf("expected no warning, found %q", said)
+	}
+	if warnOfSnapshots(topics, say); !strings.HasSuffix(said, "them: long") {
+		t.Errorf("expected one table to be named, found %q", said)
+	}
 }

@@ -81,6 +81,9 @@ func TestLook(t *testing.T) {
 	if len(p.Topics) != 2 || p.Topics[1].ID != made.ID || p.Topics[1].Shards[1] != 2 {
 		t.Errorf("a topic that was made after the cut: %+v", p.Topics)
 	}
+	if config := p.Topics[1].Config; config["retention.ms"] != "-1" || config["retention.bytes"] != "-1" || config["cleanup.policy"] != "delete" {
+		t.Errorf("expected a topic of unknown settings to keep everything, found %v", config)
+	}
 	f.upload(1, true, false)
 	if got := ends(t, looked(t, f.store, time.Time{}), f.store); !maps.Equal(got, map[string][2]int64{"kept/0": {3, 0}, "kept/1": {3, 0}, "made/0": {4, 0}, "made/1": {4, 0}}) {
 		t.Fatalf("with all: %v", got)
