@@ -345,7 +345,7 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 	if err != nil {
 		return m.withLackingRights(ctx, err)
 	}
-	if err := m.checkOneSource(mirrors); err != nil {
+	if err := checkOneSource(mirrors); err != nil {
 		return err
 	}
 
@@ -382,13 +382,13 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 }
 
 // checkOneSource keeps the loss of one source from opening the copies of another. A lost one cannot be asked for its id.
-func (m *mirror) checkOneSource(mirrors map[string]config) error {
+func checkOneSource(mirrors map[string]config) error {
 	bySource := map[string][]string{}
 	for _, name := range slices.Sorted(maps.Keys(mirrors)) {
 		source, _, _ := strings.Cut(mirrors[name].value(settings.MirrorOf), "/")
 		bySource[source] = append(bySource[source], name)
 	}
-	if len(bySource) < 2 || !m.allTopics() {
+	if len(bySource) < 2 {
 		return nil
 	}
 
@@ -396,5 +396,5 @@ func (m *mirror) checkOneSource(mirrors map[string]config) error {
 	for _, source := range slices.Sorted(maps.Keys(bySource)) {
 		lists = append(lists, fmt.Sprintf("cluster %q has %.300s", source, strings.Join(bySource[source], ", ")))
 	}
-	return stuck("the target mirrors several clusters: choose the topics of the lost one with --topics. Nothing was opened. " + strings.Join(lists, "; "))
+	return stuck("the chosen topics mirror several clusters: choose only those of the lost one with --topics. Nothing was opened. " + strings.Join(lists, "; "))
 }

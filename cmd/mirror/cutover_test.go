@@ -147,7 +147,7 @@ func TestTheLossOfOneSourceOpensNoCopyOfAnother(t *testing.T) {
 		must(t, err)
 	}
 
-	err := newTestMirror(t, nil, target, ".*", ".*").abandonSource(t.Context())
+	err := newTestMirror(t, nil, target, "a|b", ".*").abandonSource(t.Context())
 	if want := `cluster "source-a" has a; cluster "source-b" has b`; !strings.Contains(fmt.Sprint(err), want) {
 		t.Fatalf("expected %q, found %v", want, err)
 	}
