@@ -197,9 +197,9 @@ func checkRestoredFromCopied(ctx context.Context, r *round) error {
 	}
 
 	if last == nil {
-		// A restore by version 0.3.0 records no former lives, and a full list may have dropped the copy's.
+		// The list has only the last few lives, and a restore by version 0.3.0 empties it.
 		former := r.newest().restored.Former.List()
-		isComplete := len(former) > 0 && len(former) < len(metadata.Owners{})
+		isComplete := slices.Contains(former, cmp.Or(r.newest().restored.Promoted.Site, FirstOwner))
 		if next == r.last.Checkpoint || isComplete && !slices.Contains(former, cmp.Or(r.last.Owner, FirstOwner)) {
 			return historiesDiffer(r)
 		}
