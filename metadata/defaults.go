@@ -41,13 +41,18 @@ func CutDefaults(rows []Row) (string, error) {
 	return info.Restored.Defaults, err
 }
 
-// UndercutDefaults returns those of a checkpoint's defaults that KeepDefaults would set because of a broker's file.
-func UndercutDefaults(rows []Row, file map[string]string) (map[string]string, error) {
+// CutKeepingDefaults is CutDefaults, decoded.
+func CutKeepingDefaults(rows []Row) (map[string]string, error) {
 	text, err := CutDefaults(rows)
 	if err != nil {
 		return nil, err
 	}
-	former, err := decodeDefaults(text)
+	return decodeDefaults(text)
+}
+
+// UndercutDefaults returns those of a checkpoint's defaults that KeepDefaults would set because of a broker's file.
+func UndercutDefaults(rows []Row, file map[string]string) (map[string]string, error) {
+	former, err := CutKeepingDefaults(rows)
 	if err != nil {
 		return nil, err
 	}

@@ -47,9 +47,6 @@ func CutDigests(rows []Row) (map[string]uint32, error) {
 // TopicLabel is the name of a topic's digest.
 func TopicLabel(topic string) string { return "topic " + topic }
 
-// DefaultsLabel is the name of the digest of the cluster's settings.
-func DefaultsLabel() string { return configLabel(&DynamicConfig{Kind: BrokerConfig}) }
-
 // configLabel adds whom and what an ACL is about, since its name is a hash.
 func configLabel(c *DynamicConfig) string {
 	if c.Kind != ACLConfig {

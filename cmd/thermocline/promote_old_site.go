@@ -106,7 +106,7 @@ type leftBehind struct {
 func (l leftBehind) table(out io.Writer) error {
 	if !l.Complete {
 		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
-	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows)+len(l.Expired) == 0 {
+	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows)+len(l.Retentions) == 0 {
 		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
 	}
 
@@ -138,11 +138,11 @@ func (l leftBehind) table(out io.Writer) error {
 	if len(l.Rows) > 0 {
 		_, _ = fmt.Fprintln(out, "Export each table with: thermocline table export TOPIC --store OLD_URL --output DIRECTORY")
 	}
-	for _, stretch := range l.Expired {
-		_, _ = fmt.Fprintf(out, "EXPIRED here, and kept at the old site, whose settings have changed since the copy: %s\n", stretch)
+	for _, raised := range l.Retentions {
+		_, _ = fmt.Fprintf(out, "RETENTION raised at the old site after the copy: %s\n", raised)
 	}
-	if len(l.Expired) > 0 {
-		_, _ = fmt.Fprintln(out, "If the old site's retention was raised, export them without --missing-from: thermocline replay TOPIC --store OLD_URL --format json")
+	if len(l.Retentions) > 0 {
+		_, _ = fmt.Fprintln(out, "The promoted site may have deleted records of these. Export each without --missing-from: thermocline replay TOPIC --store OLD_URL --format json")
 	}
 	l.printUndone(out)
 	if len(l.Partitions) == 0 {

@@ -38,6 +38,9 @@ type Ends struct {
 	Schemas uint64 `json:"schemas,omitempty"`
 	// Digests are metadata.CutDigests of the checkpoint that was promoted. Version 0.3.0 leaves them out too.
 	Digests map[string]uint32 `json:"digests,omitzero"`
+	// Keeping has the topics' own settings.Keeping in it, by their ids, and Defaults its cluster's. Version 0.3.0 leaves them out.
+	Keeping  map[string]map[string]string `json:"keeping,omitzero"`
+	Defaults map[string]string            `json:"defaults,omitempty"`
 	// Checkpoint is the number of that checkpoint. Version 0.3.0 leaves it out as well.
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
 	// Point is how far the copy had come. A second copy that goes further must not follow the promoted site.
@@ -163,8 +166,12 @@ func (e *Ends) noteRest(ctx context.Context, store object.Store, plan *Plan) err
 		e.Schemas = max(e.Schemas, plan.Copy.Schemas)
 	}
 
+	if err := e.noteKeeping(plan); err != nil {
+		return err
+	}
+
 	// The plan also has the topics that only segments tell of.
-	rows := metadata.RestoredRows(cutRows(plan.Cut), metadata.ClusterInfo{}, plan.found, plan.deleted)
+	rows := metadata.RestoredRows(cutRows(plan.Cut), metadata.ClusterInfo{}, plan.foundAsCopied(), plan.deleted)
 	e.Digests, err = metadata.CutDigests(rows)
 	return err
 }

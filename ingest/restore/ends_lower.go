@@ -67,7 +67,7 @@ func (e *Ends) stayBelowRecorded(ctx context.Context, store object.Store, cluste
 
 	e.Hidden = e.Hidden || recorded.Hidden
 	if recorded.Checkpoint != 0 && recorded.Checkpoint < e.Checkpoint {
-		e.Digests = recorded.Digests
+		e.Digests, e.Keeping, e.Defaults = recorded.Digests, recorded.Keeping, recorded.Defaults
 	}
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"thermocline/ingest/archive"
@@ -28,8 +27,8 @@ type Remainder struct {
 	Damage []string `json:"damage,omitempty"`
 	// Rows describe those of tables that the promoted site lacks, and that the replaced site's topics no longer have.
 	Rows []string `json:"rows,omitempty"`
-	// Expired describe the records that the promoted site has deleted, perhaps by a retention that the replaced one had raised.
-	Expired []string `json:"expired,omitempty"`
+	// Retentions name the topics that the replaced site has made to keep more since it was copied.
+	Retentions []string `json:"retentions,omitempty"`
 	// Changes name the topics, users, ACLs, quotas and settings that the replaced site has changed since it was copied.
 	Changes []string `json:"changes,omitempty"`
 	// Trims describe the records that only the replaced site has deleted, and Groups name those that have offsets only there.
@@ -52,7 +51,7 @@ type Remainder struct {
 
 // Empty tells that there is nothing of the kind, but for what the failover has only undone, such as Trims.
 func (r *Remainder) Empty() bool {
-	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Expired)+len(r.Changes) == 0
+	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Retentions)+len(r.Changes) == 0
 }
 
 // FindRemainder compares a promoted site's store with that of the site which it has replaced.
@@ -107,7 +106,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	if r.Changes, err = changesSince(ends, old.Cut, plan.Cut); err != nil {
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
-	if r.Expired, err = expiredAfterChange(ends, old, plan); err != nil {
+	if r.Retentions, err = raisedRetentions(ends, old); err != nil {
 		return nil, fmt.Errorf("%s: %w", replaced, err)
 	}
 	if ends.Digests == nil {
@@ -189,33 +188,6 @@ func changesSince(ends *Ends, oldCut, promotedCut *format.Cut) (changes []string
 
 	slices.Sort(changes)
 	return changes, nil
-}
-
-// expiredAfterChange describes the copied records that only the old site still has, in the topics whose settings it has changed.
-//
-// Say that retention.ms is raised from a week to a year, and the site is lost before a checkpoint with that is copied. The promoted
-// site deletes by the week. Repeating the change there makes both sites look alike, and brings no record back.
-func expiredAfterChange(ends *Ends, old, promoted *Plan) (stretches []string, _ error) {
-	digests, err := metadata.CutDigests(cutRows(old.Cut))
-	if ends.Digests == nil || err != nil {
-		return nil, err
-	}
-	changed := func(label string) bool { return digests[label] != ends.Digests[label] }
-	present := maps.Collect(servedPartitions(promoted))
-
-	for key, was := range servedPartitions(old) {
-		now, exists := present[key]
-		if !exists || metadata.ReservedTopic(was.Topic) || !changed(metadata.TopicLabel(was.Topic)) && !changed(metadata.DefaultsLabel()) {
-			continue
-		}
-
-		if to := min(now.LogStart, ends.of(key).Offset, was.LogEnd); to > was.LogStart {
-			stretches = append(stretches, fmt.Sprintf("topic %s, partition %d, offsets %d to %d", was.Topic, key.Partition, was.LogStart, to-1))
-		}
-	}
-
-	slices.Sort(stretches)
-	return stretches, nil
 }
 
 // topicsSince returns the topics of a checkpoint that the copy did not have, by the names of their digests.

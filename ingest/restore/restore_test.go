@@ -84,6 +84,9 @@ func TestLook(t *testing.T) {
 	if config := p.Topics[1].Config; config["retention.ms"] != "-1" || config["retention.bytes"] != "-1" || config["cleanup.policy"] != "delete" {
 		t.Errorf("expected a topic of unknown settings to keep everything, found %v", config)
 	}
+	if copied := p.foundAsCopied(); len(copied) != 1 || copied[0].Config != nil {
+		t.Errorf("expected that those settings do not count as the old site's, found %+v", copied)
+	}
 	f.upload(1, true, false)
 	if got := ends(t, looked(t, f.store, time.Time{}), f.store); !maps.Equal(got, map[string][2]int64{"kept/0": {3, 0}, "kept/1": {3, 0}, "made/0": {4, 0}, "made/1": {4, 0}}) {
 		t.Fatalf("with all: %v", got)

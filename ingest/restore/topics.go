@@ -36,6 +36,7 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 		return err
 	}
 
+	p.unset = map[metadata.TopicID]bool{}
 	changed := map[metadata.TopicID]*metadata.Topic{}
 	gone := map[metadata.TopicID]*metadata.Topic{}
 	for _, s := range p.Shards {
@@ -51,7 +52,10 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 				gone[b.Key.Topic].Shards = append(gone[b.Key.Topic].Shards, metadata.ShardID(s.ID))
 				continue
 			case t == nil:
-				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Config: knownOrKeepingAll(b.Config), Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
+				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Config: b.Config, Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
+				if len(t.Config) == 0 {
+					t.Config, p.unset[t.ID] = keepingAll(), true
+				}
 				byID[t.ID] = t
 				topics = append(topics, t)
 			}
@@ -76,20 +80,29 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 	p.found = byName(changed)
 	for _, t := range p.found {
 		if _, ok := placed[t.ID]; !ok {
-			o.Say("topic %s is not in the checkpoint, and returns as one that was made since: give it its settings, or delete it again. "+
-				"Until then it may have no retention", t.Name)
+			o.Say("topic %s is not in the checkpoint, and returns as one that was made since: check its settings, or delete it again. "+
+				"If they are lost, it keeps all records until you set or delete its retention.ms, retention.bytes and cleanup.policy", t.Name)
 		}
 	}
 	return nil
 }
 
-// knownOrKeepingAll returns the settings of a topic that no checkpoint has. Segments tell none, and the cluster's defaults
+// keepingAll is the config of a topic that no checkpoint has. Segments tell no settings, and the cluster's defaults
 // would delete the records of a topic that was made to keep them.
-func knownOrKeepingAll(config map[string]string) map[string]string {
-	if len(config) > 0 {
-		return config
-	}
+func keepingAll() map[string]string {
 	return map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
+}
+
+// foundAsCopied is found without the settings of keepingAll, which the old site has never had.
+func (p *Plan) foundAsCopied() (topics []*metadata.Topic) {
+	for _, t := range p.found {
+		copied := *t
+		if p.unset[t.ID] {
+			copied.Config = nil
+		}
+		topics = append(topics, &copied)
+	}
+	return topics
 }
 
 // noteDeletions adds to had the topics that only segments have, and that were made and deleted

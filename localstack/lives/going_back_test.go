@@ -188,45 +188,37 @@ func TestTrimsAndGroupsThatOnlyTheOldSiteHasAreNamed(t *testing.T) {
 	}
 }
 
-// The promoted site goes by the retention that the copy has.
-func TestRecordsThatARaisedRetentionKeepsAtTheOldSiteAreNamed(t *testing.T) {
-	for _, raised := range []bool{false, true} {
-		t.Run(fmt.Sprint("raised=", raised), func(t *testing.T) {
+// The promoted site goes by the retention that the copy has. The operator repeats the change there, perhaps too late.
+func TestARetentionThatOnlyTheOldSiteHadRaisedStaysNamed(t *testing.T) {
+	for after, named := range map[string]bool{"31536000000": true, "-1": true, "86400000": false} {
+		t.Run(after, func(t *testing.T) {
 			inScene(t, func(s scene) {
-				p := s.history.partitions()[0]
-				raise := func() {
-					_, err := metadata.UpdateTopic(s.ctx, s.broker.etcd, p.topic.name, func(row *metadata.Topic) error {
-						row.Config = map[string]string{"retention.ms": "31536000000"}
+				topic := s.history.partitions()[0].topic.name
+				retain := func(ms string) {
+					_, err := metadata.UpdateTopic(s.ctx, s.broker.etcd, topic, func(row *metadata.Topic) error {
+						row.Config = map[string]string{"retention.ms": ms}
 						return nil
 					})
 					s.must(err)
+					s.sleep(5 * time.Minute)
+					s.checkpoint()
 				}
 
-				var expected []string
+				retain("604800000")
 				s.must(s.round(restore.CopyOptions{}))
-				if raised {
-					raise()
-					expected = []string{"topic " + p.topic.name + ", partition 0, offsets 0 to 4"}
-				}
-				s.sleep(5 * time.Minute)
-				s.checkpoint()
+				retain(after)
 				s.stop()
 
 				old := s.bucket.Store
 				s.promote(s.to)
 				s.bucket.Store = s.to.Store
 				s.must(s.start(s.join()))
-				s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: 5})
-				if raised { // The operator repeats the change, too late.
-					raise()
-				}
-				s.sleep(5 * time.Minute)
-				s.checkpoint()
+				retain(after)
 
 				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, old)
 				s.must(err)
-				if !slices.Equal(remainder.Expired, expected) || len(remainder.Changes) > 0 || remainder.Empty() == raised {
-					s.failf("expected only %q, found %+v", expected, remainder)
+				if slices.Contains(remainder.Retentions, "topic "+topic+", by retention.ms") != named || remainder.Empty() == named {
+					s.failf("expected that the topic is named: %t, found %+v", named, remainder)
 				}
 			})
 		})

@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"maps"
 	"slices"
 	"strings"
 )
@@ -43,4 +44,41 @@ func (v *Values) Undercut(former map[string]string) map[string]string {
 		}
 	}
 	return undercut
+}
+
+// Keeping decides which of a topic's records stay.
+type Keeping struct {
+	// Config is the topic's own. Defaults are the KeepingDefaults of its cluster, or nil for the built-in ones.
+	Config, Defaults map[string]string
+}
+
+// Own returns only those of the topic's configs that count.
+func (k Keeping) Own() map[string]string {
+	own := maps.Clone(k.Config)
+	maps.DeleteFunc(own, func(name, _ string) bool { return keeping[name] == nil })
+	return own
+}
+
+// RemovesMore returns the sorted names of the configs by which k removes records that other keeps.
+func (k Keeping) RemovesMore(other Keeping) (names []string) {
+	for name, removesMore := range keeping {
+		if removesMore(k.value(name), other.value(name)) {
+			names = append(names, name)
+		}
+	}
+
+	slices.Sort(names)
+	return names
+}
+
+func (k Keeping) value(name string) string {
+	if own, set := k.Config[name]; set {
+		return strings.TrimSpace(own)
+	}
+
+	s, _ := OfTopics.Lookup(name)
+	if inherited, known := k.Defaults[s.Inherits]; known {
+		return inherited
+	}
+	return NewValues(nil, nil, nil).TopicDefault(s)
 }
