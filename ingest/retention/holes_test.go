@@ -63,6 +63,7 @@ func TestASkipGoesOnlyWithTheRecordBehindIt(t *testing.T) {
 		"r|sm|+":      1,
 		"r|s+r|":      1,
 		"rs|+":        1,
+		"r|s|r+":      skipped + 2,
 		"rm|+r|":      2,
 		"rm|m|+":      3,
 		"s|+":         0,
@@ -420,9 +421,9 @@ func TestACompactedCopyExpiresOnlyOnceItIsUploaded(t *testing.T) {
 	}
 }
 
-// Offsets 0 to 3 are one batch, of which compaction leaves 0 and 1. Offset 4 is removed, and 5 is younger.
+// Offsets 0 to 3 are one batch, of which compaction leaves the first two or more. Offset 4 is removed, and 5 is younger.
 func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
-	for _, firstRemoved := range []int64{2, 4} {
+	for _, firstRemoved := range []int64{2, 3, 4} {
 		w, k := newWorld(t, 1), key(1, 0)
 		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
 
@@ -460,5 +461,131 @@ func TestWhatAPurgeLeavesBeforeAHoleDoesNotKeepLaterRecords(t *testing.T) {
 			keep(func(offset int64) bool { return offset >= l.start })
 			w.pass(day * 3 / 4)
 		}
+	}
+}
+
+func TestOnlyTheNextRecordTellsWhetherBatchesWithoutAnAgeStay(t *testing.T) {
+	// u is a record without a timestamp, o an old one, and d deletes the first record. The rest is as in play.
+	for history, want := range map[string]int64{
+		"mu|":      0,
+		"u|o|":     0,
+		"m|r|o|":   0,
+		"m|s|o|r|": skipped + 2,
+		"rm|do|r|": 3,
+	} {
+		w, k := newWorld(t, 1), key(1, 0)
+		w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+
+		for _, step := range history {
+			switch step {
+			case 'u':
+				w.write(k, 100, -1)
+			case 'o':
+				w.write(k, 100, w.unix()-ms(2*day))
+			case 'd':
+				w.must(&partition.DeleteRecords{Key: k, Offset: 1})
+			default:
+				w.play(k, string(step))
+			}
+		}
+
+		l := w.lookAfterALoss(k, w.reader)
+		if err := l.run(t.Context()); err != nil || l.start != want {
+			t.Errorf("%s: expected the log to begin at %d, found %d, %v", history, want, l.start, err)
+		}
+	}
+}
+
+// The record at 1 may come back, and a group may stand at the marker before it.
+func TestAMarkerStaysBeforeWhatIsLost(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.play(k, "m|r|")
+	w.write(k, 100, w.unix()-ms(2*day))
+	w.seal()
+
+	l := w.lookAfterALoss(k, w.reader)
+	l.store = secondLost{w.reader}
+	if err := l.run(t.Context()); err != nil || l.start != 0 {
+		t.Errorf("expected the log to begin at 0, found %d, %v", l.start, err)
+	}
+}
+
+// secondLost cannot find the extent at offset 1.
+type secondLost struct{ *index.Reader }
+
+// EachExtent implements Store.
+func (s secondLost) EachExtent(ctx context.Context, p index.Partition, from int64, fn func(*index.Extent) bool) error {
+	return s.Reader.EachExtent(ctx, p, from, func(x *index.Extent) bool {
+		if x.FirstOffset == 1 {
+			return fn(&index.Extent{FirstOffset: 1, Lost: true})
+		}
+		return fn(x)
+	})
+}
+
+// Offset 1 is a marker, and 2 is empty. A group has trimmed what it has read, and stands there.
+func TestATrimmedMarkerDoesNotStandForAnEmptyOffset(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.play(k, "rm")
+	w.must(&partition.Produce{Key: k, Batch: batch.Gap(2, 3, 0)})
+	w.play(k, "|+r|")
+	w.must(&partition.DeleteRecords{Key: k, Offset: 2})
+
+	v, _ := w.set.View(k)
+	v.CleanedTo = v.LogEnd
+	l := look{store: w.reader, limits: w.limits[k.Topic], now: w.unix(), view: &v}
+	if err := l.run(t.Context()); err != nil || l.start != 2 {
+		t.Errorf("expected the log to begin at 2, found %d, %v", l.start, err)
+	}
+}
+
+// Otherwise expired records would stay until the next look is due.
+func TestALookFailsIfTheExtentBeforeTheStartCannotBeRead(t *testing.T) {
+	w, k := newWorld(t, 1), key(1, 0)
+	w.create(k, Limits{Age: ms(day), Bytes: -1, Ahead: -1})
+	w.play(k, "r|s|+")
+
+	l := w.lookAfterALoss(k, w.reader)
+	l.store = unread{w.reader}
+	if err := l.run(t.Context()); err == nil {
+		t.Errorf("expected a failure, found that the log begins at %d", l.start)
+	}
+}
+
+// Two shards hold the log: the first lends only offsets that compaction has emptied, and the second has a young record at 2.
+func TestALoanThatCompactionHasEmptiedStays(t *testing.T) {
+	w, lent, own := newWorld(t, 1), key(1, 0), key(1, 1)
+	limits := Limits{Age: ms(day), Bytes: -1, Ahead: -1}
+	w.create(lent, limits)
+	w.create(own, limits)
+	w.play(lent, "r|r|+")
+	w.play(own, "r|r|r|")
+
+	for k, kept := range map[partition.Key]int64{lent: -1, own: 2} {
+		filter := func(b batch.Batch) (batch.Batch, error) {
+			if b.BaseOffset() != kept {
+				return nil, nil
+			}
+			return b, nil
+		}
+
+		v, _ := w.set.View(k)
+		if err := w.sealer.Clean(t.Context(), map[format.PartitionRef]*tiering.Cleaning{v.Ref: {UpTo: v.LogEnd, Filter: filter}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	reader := index.NewReader(w.store, index.Options{Cluster: "c", Lender: func(context.Context, uint32) (*format.Manifest, error) { return w.set.Manifest(), nil }})
+	defer reader.Close()
+
+	lender, _ := w.set.View(lent)
+	v, _ := w.set.View(own)
+	v.CleanedTo, v.Loans = v.LogEnd, []format.Loan{{Shard: 1, Ref: lender.Ref, End: 2}}
+
+	l := look{store: reader, limits: limits, now: w.unix(), view: &v}
+	if err := l.run(t.Context()); err != nil || l.start != 0 {
+		t.Errorf("expected the log to begin at 0, found %d, %v", l.start, err)
 	}
 }
