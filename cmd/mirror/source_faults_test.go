@@ -57,6 +57,26 @@ func TestARaisedOffsetOfTheLastWholeBatchFailsTheRead(t *testing.T) {
 	}
 }
 
+// The whole batch ends with offset 4. Compaction may have removed those behind it.
+func TestABatchMayBeCutOffAnywhere(t *testing.T) {
+	for _, base := range []int64{4, 5, 9} {
+		last := batch.Gap(base, base+3, 0)
+
+		for size := range len(last) {
+			var want error
+			if base == 4 && size >= 8 { // Its base offset is there.
+				want = errDamaged
+			}
+
+			response := kmsg.NewFetchResponseTopicPartition()
+			response.RecordBatches = slices.Concat(batch.Gap(0, 5, 0), last[:size])
+			if err := new(read).take(&response); !errors.Is(err, want) {
+				t.Fatalf("%d bytes of a batch at offset %d: expected %v, found %v", size, base, want, err)
+			}
+		}
+	}
+}
+
 func TestAMalformedBatchIsNotSentAgainAndAgain(t *testing.T) {
 	if err := ifMalformed(refused(kerr.CorruptMessage, "offset 5")); !lasts(err) || !strings.Contains(err.Error(), "--exclude") {
 		t.Errorf("expected a lasting failure with a remedy, found %v", err)
