@@ -2,8 +2,10 @@ package lives
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -176,4 +178,79 @@ func TestACopyOfACloneDoesNotFollowARestoreOfTheCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAFailedRequestDoesNotHideThatABucketWasPutBackAndRestored(t *testing.T) {
+	inScene(t, func(s scene) {
+		older := s.duplicate(s.bucket)
+
+		p := s.history.partitions()[0]
+		s.write(p, nil)
+		s.writable(p.key()).upload()
+		s.must(s.round(restore.CopyOptions{}))
+
+		s.stop()
+		s.restoreAndStart(older.Store)
+		s.checkpoint()
+		s.stop()
+
+		for n, reached := int64(1), true; reached; n++ {
+			var failed atomic.Bool
+			source := faulty.New(older.Store, 1)
+			source.SetHook(func(op faulty.Op) error {
+				if op.N != n {
+					return nil
+				}
+				failed.Store(true)
+				return faulty.ErrAway
+			})
+
+			if s.round(restore.CopyOptions{From: source}) == nil {
+				s.failf("request %d fails: expected the round to fail, found that the copy has followed", n)
+			}
+			reached = failed.Load()
+		}
+	})
+}
+
+// The source has no checkpoint of the copy's life any more. A checkpoint names only the last three lives before its own.
+func TestACopyThatHasPausedFollowsTheRestoresOfItsCluster(t *testing.T) {
+	for _, restores := range []int{1, 4} {
+		t.Run(fmt.Sprint("restores=", restores), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.must(s.round(restore.CopyOptions{}))
+				copied := s.plan(s.to.Store).Cut
+
+				for range restores {
+					s.stop()
+					s.restoreAndStart(s.bucket.Store)
+					s.checkpoint()
+				}
+
+				for number := range s.plan(s.bucket.Store).Cut.Number {
+					if head, err := archive.ReadHead(s.ctx, s.bucket.Store, clusterID, number); err == nil && head.Owner == copied.Owner {
+						s.bucket.take(format.CutKey(clusterID, number))
+					}
+				}
+				s.must(s.round(restore.CopyOptions{}))
+			})
+		})
+	}
+}
+
+// Once the checkpoint that the restore has written is gone, nothing keeps the segments of the life before from a merge.
+func TestACopyFollowsARestoredSourceThatNoLongerHasItsLastSegment(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.upload(1)
+		s.must(s.round(restore.CopyOptions{}))
+		copied, segments := s.plan(s.to.Store).Cut.Number, keysIn(s.to, "segments/")
+
+		s.stop()
+		s.restoreAndStart(s.bucket.Store)
+		s.checkpoint()
+
+		s.bucket.take(format.CutKey(clusterID, copied+1))
+		s.bucket.take(segments[len(segments)-1])
+		s.must(s.round(restore.CopyOptions{}))
+	})
 }
