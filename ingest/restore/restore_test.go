@@ -406,3 +406,12 @@ func TestRequestsDoNotGrowWithPartitions(t *testing.T) {
 		}
 	}
 }
+
+// A snapshot has them. Without its own policy, the topic would no longer be compacted.
+func TestATopicThatNoCheckpointHasKeepsTheSettingsThatAreKnown(t *testing.T) {
+	known := map[string]string{"cleanup.policy": "compact"}
+
+	if found := knownOrKeepingAll(known); !maps.Equal(found, known) {
+		t.Errorf("expected %v, found %v", known, found)
+	}
+}

@@ -60,3 +60,18 @@ func TestARestoreFromACopyWarnsOfCachedSchemaIDs(t *testing.T) {
 		}
 	})
 }
+
+// A restore would take long to read them all.
+func TestOnlyAVerificationReadsTheSchemasOfAPlausibleSize(t *testing.T) {
+	inGeneratedScene(t, 1, func(s scene, _ *bucket) {
+		s.stop()
+		s.bucket.flipByte(keysIn(s.bucket, string(format.FolderSchemaEntries))[0])
+
+		for verify, want := range map[bool]int{false: 0, true: 1} {
+			lost, err := restore.SchemaCheck{Store: s.bucket.Store, Cluster: clusterID, Verify: verify}.Lost(s.ctx)
+			if err != nil || len(lost) != want {
+				s.failf("verify=%t: expected %d damaged entries, found %q, %v", verify, want, lost, err)
+			}
+		}
+	})
+}
