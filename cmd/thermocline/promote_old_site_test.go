@@ -33,3 +33,16 @@ func TestWhatAFailoverHasBroughtBackIsPrinted(t *testing.T) {
 		}
 	}
 }
+
+func TestARetentionThatWasRaisedAtTheOldSiteIsPrinted(t *testing.T) {
+	const raised = "topic t, by retention.ms"
+
+	var out strings.Builder
+	if err := (leftBehind{Complete: true, Remainder: restore.Remainder{Retentions: []string{raised}}}).table(&out); err != nil {
+		t.Fatal(err)
+	}
+
+	if said := out.String(); !strings.Contains(said, raised) || !strings.Contains(said, "thermocline replay") || strings.Contains(said, "has no record") {
+		t.Errorf("expected the topic and how to export it, found\n%s", said)
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"thermocline/ingest/group"
 	"thermocline/ingest/restore"
 	"thermocline/localstack/s3/habits"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/marker"
 	"thermocline/tiering/object"
 )
@@ -155,6 +156,23 @@ func TestAGroupsOffsetIsCalledLostOnlyAfterALoss(t *testing.T) {
 		var out strings.Builder
 		if err := report.table(&out, true); err != nil || !strings.Contains(out.String(), words) {
 			t.Errorf("expected %q, found %v and %s", words, err, &out)
+		}
+	}
+}
+
+func TestADryRunAndAPromotionBothWarnOfSnapshots(t *testing.T) {
+	site, copied := startSiteWithARecord(t), "file://"+t.TempDir()
+	mustCLI(t, "", "topic", "create", "long", "-p", "1", "-b", site.broker, "-c", settings.TableValues+"=text", "-c", settings.TableSnapshots+"=86400000")
+	mustCLI(t, "row\n", "produce", "long", "-q", "-b", site.broker)
+	mustCLI(t, "", "topic", "roll", "long", "--wait", "-b", site.broker)
+	checkpointWith(t, site.bucket, site.broker, "long", "row\n")
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+	site.stop(t)
+
+	for _, how := range []string{"--dry-run", "--force"} {
+		var said strings.Builder
+		if err := executeSaying(t.Context(), &said, "promote", "--store", copied, how); err != nil || !strings.Contains(said.String(), "time travel begins anew") {
+			t.Errorf("%s: expected a warning, found %v and %s", how, err, &said)
 		}
 	}
 }
