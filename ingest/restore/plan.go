@@ -99,8 +99,6 @@ type Plan struct {
 	// found are the topics that the cut's rows lack, or have with other partitions or places;
 	// deleted are those that the shards still have, and the cluster had not.
 	found, deleted []*metadata.Topic
-	// unset are those of found whose settings are not known.
-	unset map[metadata.TopicID]bool
 	// undone is where the transactions begin that were committed, and do not return.
 	undone map[partition.Key]int64
 	// rewoundTo has the times of the older states that groups were taken back to, in Unix ms.

@@ -36,7 +36,6 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 		return err
 	}
 
-	p.unset = map[metadata.TopicID]bool{}
 	changed := map[metadata.TopicID]*metadata.Topic{}
 	gone := map[metadata.TopicID]*metadata.Topic{}
 	for _, s := range p.Shards {
@@ -52,10 +51,7 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 				gone[b.Key.Topic].Shards = append(gone[b.Key.Topic].Shards, metadata.ShardID(s.ID))
 				continue
 			case t == nil:
-				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Config: b.Config, Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
-				if len(t.Config) == 0 {
-					t.Config, p.unset[t.ID] = keepingAll(), true
-				}
+				t = &metadata.Topic{Name: b.Topic, ID: b.Key.Topic, Config: knownOrKeepingAll(b.Config), Created: time.UnixMilli(p.Cut.UnixMilli), ReplicationFactor: -1}
 				byID[t.ID] = t
 				topics = append(topics, t)
 			}
@@ -87,8 +83,15 @@ func (p *moment) arrange(ctx context.Context, o *Options) error {
 	return nil
 }
 
-// keepingAll is the config of a topic that no checkpoint has. Segments tell no settings, and the cluster's defaults
+// knownOrKeepingAll returns the config of a topic that no checkpoint has. Segments tell no settings, and the cluster's defaults
 // would delete the records of a topic that was made to keep them.
+func knownOrKeepingAll(config map[string]string) map[string]string {
+	if len(config) > 0 {
+		return config
+	}
+	return keepingAll()
+}
+
 func keepingAll() map[string]string {
 	return map[string]string{"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 }
@@ -97,7 +100,7 @@ func keepingAll() map[string]string {
 func (p *Plan) foundAsCopied() (topics []*metadata.Topic) {
 	for _, t := range p.found {
 		copied := *t
-		if p.unset[t.ID] {
+		if maps.Equal(t.Config, keepingAll()) {
 			copied.Config = nil
 		}
 		topics = append(topics, &copied)
