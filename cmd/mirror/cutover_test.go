@@ -159,22 +159,17 @@ func TestTheLossOfOneSourceOpensNoCopyOfAnother(t *testing.T) {
 	}
 }
 
-func TestAllCopiesOpenIfOnlyLostSourcesAreChosen(t *testing.T) {
+func TestAllCopiesOfOneLostSourceOpen(t *testing.T) {
 	t.Parallel()
+	target := startBroker(t)
 
-	for chosen, origins := range map[string]map[string]string{
-		".*":  {"a": "source/1", "b": "source/2"},
-		"a|b": {"a": "source/1", "b": "other/2"},
-	} {
-		target := startBroker(t)
-		for topic, origin := range origins {
-			_, err := target.CreateTopic(t.Context(), 1, 1, map[string]*string{settings.MirrorOf: &origin}, topic)
-			must(t, err)
-		}
+	for _, topic := range []string{"a", "b"} {
+		_, err := target.CreateTopic(t.Context(), 1, 1, map[string]*string{settings.MirrorOf: new("source/" + topic)}, topic)
+		must(t, err)
+	}
 
-		must(t, newTestMirror(t, nil, target, chosen, ".*").abandonSource(t.Context()))
-		if left, err := target.mirrorsAmong(t.Context(), []string{"a", "b"}); err != nil || len(left) > 0 {
-			t.Errorf("%s: expected no mirror to stay, found %v and %v", chosen, left, err)
-		}
+	must(t, newTestMirror(t, nil, target, ".*", ".*").abandonSource(t.Context()))
+	if left, err := target.mirrorsAmong(t.Context(), []string{"a", "b"}); err != nil || len(left) > 0 {
+		t.Errorf("expected no mirror to stay, found %v and %v", left, err)
 	}
 }

@@ -179,7 +179,7 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 			return nil, errors.Join(trouble...)
 		case len(trouble) == 0 || moving:
 			well = time.Now()
-		case !follow && time.Since(well) > m.patience:
+		case !follow && troubled && time.Since(well) > m.patience: // One round can take longer than that.
 			return nil, errors.Join(trouble...)
 		}
 		for _, err := range trouble {

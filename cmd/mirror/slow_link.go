@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"thermocline/cmd/cli"
+	"thermocline/cmd/cli/groups"
 )
 
 const (
@@ -43,7 +44,7 @@ func patientClient(ctx context.Context, c *cli.Cluster) (*kgo.Client, error) {
 	}
 
 	// The library refuses a dialer beside TLS settings.
-	return c.Client(ctx, kgo.DialTLSConfig(nil), kgo.Dialer(dialPatiently))
+	return c.Client(ctx, kgo.DialTLSConfig(nil), kgo.Dialer(dialPatiently), groups.OffsetsByName())
 }
 
 // patientConn takes each deadline for the longest time without any progress.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/cmd/certs"
 	"thermocline/cmd/cli"
@@ -137,4 +138,22 @@ func TestAPatientClientUsesTheTLSSettings(t *testing.T) {
 		t.Fatalf("expected a connection to a broker whose authority is trusted, found %v", err)
 	}
 	client.Close()
+}
+
+// The library finds the names of ids in a cache, which requests for thousands of groups prune under each other.
+func TestOffsetsAreFetchedByTheNamesOfTopics(t *testing.T) {
+	source, err := kfake.NewCluster(kfake.NumBrokers(1))
+	must(t, err)
+	defer source.Close()
+
+	client, err := patientClient(t.Context(), &cli.Cluster{Bootstrap: source.ListenAddrs()[0]})
+	must(t, err)
+	defer client.Close()
+
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "g"}}
+	resp, err := req.RequestWith(t.Context(), client.SeedBrokers()[0])
+	if must(t, err); resp.Version != 9 {
+		t.Errorf("expected the last version with names, 9, found %d", resp.Version)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -42,7 +43,12 @@ func faked(t *testing.T, id string, key kmsg.Key, answer func(kmsg.Request) kmsg
 func TestOnceEndsWhenNothingComes(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+	var rounds atomic.Int32 // Each asks for the log's start.
 	source := faked(t, "source", kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
+		if req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -2 {
+			rounds.Add(1)
+		}
+
 		var p kmsg.ListOffsetsResponseTopicPartition
 		if req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -1 {
 			p.Offset = 5
@@ -65,5 +71,8 @@ func TestOnceEndsWhenNothingComes(t *testing.T) {
 	}
 	if err := m.catchUp(ctx); err == nil || !strings.Contains(err.Error(), "t/0: the source sends nothing for offsets 0 to 4") {
 		t.Errorf("it ends with %v", err)
+	}
+	if found := rounds.Load(); found != 2 {
+		t.Errorf("expected a second round, however long the first has taken, found %d", found)
 	}
 }

@@ -23,6 +23,7 @@ import (
 
 	"thermocline/cmd/broker"
 	"thermocline/cmd/cli"
+	"thermocline/cmd/cli/groups"
 	brokerconfig "thermocline/cmd/config"
 	"thermocline/localstack/ports"
 	metadatamemory "thermocline/metadata/memory"
@@ -85,7 +86,7 @@ func startBrokerWith(t *testing.T, changed map[string]string) *cluster {
 }
 
 func connect(t *testing.T, address string, opts ...kgo.Opt) *cluster {
-	opts = append(opts, kgo.SeedBrokers(address), kgo.ClientID(cli.ClientID), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	opts = append(opts, kgo.SeedBrokers(address), kgo.ClientID(cli.ClientID), kgo.MetadataMinAge(50*time.Millisecond), kgo.UnknownTopicRetries(-1), groups.OffsetsByName())
 	cl, err := kgo.NewClient(opts...)
 	must(t, err)
 	t.Cleanup(cl.Close)
