@@ -57,13 +57,25 @@ func UndercutDefaults(rows []Row, file map[string]string) (map[string]string, er
 		return nil, err
 	}
 
-	all := &DynamicConfig{}
-	if at := slices.IndexFunc(rows, func(r Row) bool { return r.Key == configKey(BrokerConfig, "") }); at >= 0 {
-		if all, err = decodeConfig(rows[at]); err != nil {
-			return nil, err
-		}
+	all, err := CutClusterConfig(rows)
+	if err != nil {
+		return nil, err
 	}
-	return undercutByFile(former, all.Config, file), nil
+	return undercutByFile(former, all, file), nil
+}
+
+// CutClusterConfig returns what a checkpoint has set for all brokers.
+func CutClusterConfig(rows []Row) (map[string]string, error) {
+	at := slices.IndexFunc(rows, func(r Row) bool { return r.Key == configKey(BrokerConfig, "") })
+	if at < 0 {
+		return nil, nil
+	}
+
+	all, err := decodeConfig(rows[at])
+	if err != nil {
+		return nil, err
+	}
+	return all.Config, nil
 }
 
 func decodeDefaults(text string) (former map[string]string, _ error) {

@@ -40,7 +40,7 @@ type Ends struct {
 	Digests map[string]uint32 `json:"digests,omitzero"`
 	// Keeping has the topics' own settings.Keeping in it, by their ids, and Defaults its cluster's. Version 0.3.0 leaves them out.
 	Keeping  map[string]map[string]string `json:"keeping,omitzero"`
-	Defaults map[string]string            `json:"defaults,omitempty"`
+	Defaults Defaults                     `json:"defaults,omitzero"`
 	// Checkpoint is the number of that checkpoint. Version 0.3.0 leaves it out as well.
 	Checkpoint uint64 `json:"checkpoint,omitempty"`
 	// Point is how far the copy had come. A second copy that goes further must not follow the promoted site.

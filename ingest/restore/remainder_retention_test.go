@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The old site has the built-in retention of a week.
+// The old site has recorded no defaults, as brokers of 0.3.0.
 func TestARaisedRetentionIsNamedOnlyForCopiedRecords(t *testing.T) {
 	f := newFormer(t)
 	topic := f.topic("t", 1)
@@ -24,7 +24,9 @@ func TestARaisedRetentionIsNamedOnlyForCopiedRecords(t *testing.T) {
 		want []string
 	}{
 		"its own":           {Ends{Topics: copied, Keeping: short}, named},
-		"the cluster's":     {Ends{Topics: copied, Keeping: none, Defaults: map[string]string{"log.retention.ms": "1000"}}, named},
+		"the cluster's":     {Ends{Topics: copied, Keeping: none, Defaults: Defaults{Dynamic: map[string]string{"log.retention.ms": "1000"}}}, named},
+		"the files' alone":  {Ends{Topics: copied, Keeping: none, Defaults: Defaults{InForce: map[string]string{"log.retention.ms": "1000"}}}, nil},
+		"keeping all here":  {Ends{Topics: copied, Keeping: map[string]map[string]string{id: keepingAll()}}, nil},
 		"unchanged":         {Ends{Topics: copied, Keeping: none}, nil},
 		"no record copied":  {Ends{Keeping: short}, nil},
 		"promoted by 0.3.0": {Ends{Topics: copied}, nil},

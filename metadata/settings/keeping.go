@@ -48,7 +48,7 @@ func (v *Values) Undercut(former map[string]string) map[string]string {
 
 // Keeping decides which of a topic's records stay.
 type Keeping struct {
-	// Config is the topic's own. Defaults are the KeepingDefaults of its cluster, or nil for the built-in ones.
+	// Config is the topic's own. Defaults are its cluster's, by the names of the brokers' settings, as far as they are known.
 	Config, Defaults map[string]string
 }
 
@@ -59,10 +59,14 @@ func (k Keeping) Own() map[string]string {
 	return own
 }
 
-// RemovesMore returns the sorted names of the configs by which k removes records that other keeps.
+// RemovesMore returns the sorted names of the configs by which k may remove records that other keeps.
+// A default that is known for neither counts as the same. One that is known for only one of them may be anything.
 func (k Keeping) RemovesMore(other Keeping) (names []string) {
 	for name, removesMore := range keeping {
-		if removesMore(k.value(name), other.value(name)) {
+		ours, isKnown := k.value(name)
+		theirs, isKnownThere := other.value(name)
+
+		if isKnown != isKnownThere || isKnown && removesMore(ours, theirs) {
 			names = append(names, name)
 		}
 	}
@@ -71,14 +75,10 @@ func (k Keeping) RemovesMore(other Keeping) (names []string) {
 	return names
 }
 
-func (k Keeping) value(name string) string {
-	if own, set := k.Config[name]; set {
-		return strings.TrimSpace(own)
+func (k Keeping) value(name string) (value string, known bool) {
+	if value, known = k.Config[name]; !known {
+		s, _ := OfTopics.Lookup(name)
+		value, known = k.Defaults[s.Inherits]
 	}
-
-	s, _ := OfTopics.Lookup(name)
-	if inherited, known := k.Defaults[s.Inherits]; known {
-		return inherited
-	}
-	return NewValues(nil, nil, nil).TopicDefault(s)
+	return strings.TrimSpace(value), known
 }
