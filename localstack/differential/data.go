@@ -112,6 +112,15 @@ func (g *generator) deleteRecords() kmsg.Request {
 func (g *generator) describeProducers() kmsg.Request {
 	req := kmsg.NewPtrDescribeProducersRequest()
 	t := g.written()
-	req.Topics = append(req.Topics, kmsg.DescribeProducersRequestTopic{Topic: t.Name, Partitions: []int32{g.partition(t)}})
+	at := Partition{t.Name, g.partition(t)}
+
+	// A partition has a producer's new epoch here once its transaction begins, and in Kafka only with a batch or a marker.
+	for _, id := range g.world.transactionalIDs() {
+		if g.side.outOfOrder[stream{id, at}] {
+			at = Partition{g.world.still(2), 0}
+		}
+	}
+
+	req.Topics = append(req.Topics, kmsg.DescribeProducersRequestTopic{Topic: at.Topic, Partitions: []int32{at.Index}})
 	return req
 }

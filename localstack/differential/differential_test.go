@@ -328,6 +328,9 @@ func (r *run) ask(step Step, n uint64) exchange {
 			r.broken("step %d: %v", n, err)
 		}
 		r.note(s, n, req, resp)
+		if givesUpBatch(req, resp) {
+			s.As(step.User).Close()
+		}
 		return req, s.Flatten(resp)
 	}
 	var e exchange

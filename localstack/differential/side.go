@@ -45,13 +45,14 @@ type Side struct {
 	issued        map[string]issued // to transactional ids
 	producerNames map[int64]string  // the transactional ids, by what they were given at any time
 	refused       map[stream]bool   // its last batch was
+	outOfOrder    map[stream]bool   // a batch was refused for its sequence, and none was written since
 	logs          string            // the folder of its processes' logs, if it was started here
 }
 
 // NewSide names a broker; it connects when it is asked.
 func NewSide(name, addr string) *Side {
 	return &Side{Name: name, Addr: addr, ids: map[string][16]byte{}, names: map[[16]byte]string{}, seats: map[GroupMember]seat{}, memberNames: map[string]string{},
-		issued: map[string]issued{}, refused: map[stream]bool{}, producerNames: map[int64]string{}}
+		issued: map[string]issued{}, refused: map[stream]bool{}, outOfOrder: map[stream]bool{}, producerNames: map[int64]string{}}
 }
 
 // Close ends the connection.

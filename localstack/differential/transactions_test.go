@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/wal/batch"
@@ -58,11 +59,26 @@ func (r *run) noteTransaction(s *Side, req kmsg.Request, resp kmsg.Response) {
 			return // it was sent in another producer's name
 		}
 		sent := stream{*asked.TransactionID, Partition{asked.Topics[0].Topic, to.Partition}}
-		s.refused[sent] = resp.Topics[0].Partitions[0].ErrorCode != 0
+		code := resp.Topics[0].Partitions[0].ErrorCode
+		s.refused[sent] = code != 0
+		s.outOfOrder[sent] = code == kerr.OutOfOrderSequenceNumber.Code || s.outOfOrder[sent] && code != 0
 		if s == r.kafka && !s.refused[sent] {
 			r.sent[sent] = following(to.Records)
 		}
 	}
+}
+
+// givesUpBatch tells that an idempotent batch outside a transaction was refused as corrupt. No step sends it again,
+// so its client needs a new connection: on this one, Thermocline holds the producer's later batches back.
+func givesUpBatch(req kmsg.Request, resp kmsg.Response) bool {
+	produced, ok := resp.(*kmsg.ProduceResponse)
+	if !ok || req.(*kmsg.ProduceRequest).TransactionID != nil || len(produced.Topics) != 1 {
+		return false
+	}
+
+	records := req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records
+	idempotent := len(records) >= batch.HeaderLen && batch.Batch(records).ProducerID() >= 0
+	return idempotent && produced.Topics[0].Partitions[0].ErrorCode == kerr.CorruptMessage.Code
 }
 
 // issue notes an id and an epoch: with a new one, sequence numbers begin at 0.
