@@ -506,7 +506,7 @@ func (s Stored) MissesMoveFrom(source Stored) bool {
 func (s Stored) Disown(unwanted func(Key) bool) []Bounds { return s.a.disown(unwanted) }
 
 // EachFinished calls fn for each producer of each partition of a revived state, with the number of its
-// last transaction there, unless the revival has aborted one of them. trimmed: the log start has moved.
+// last transaction there. If a revival has aborted one of them, that is the number before. trimmed: the log start has moved.
 func (s Stored) EachFinished(fn func(k Key, trimmed bool, producer int64, number uint64)) {
 	for _, p := range s.a.parts.where(func(*part) bool { return true }) {
 		st, aborted := p.state, map[int64]bool{}
@@ -516,8 +516,14 @@ func (s Stored) EachFinished(fn func(k Key, trimmed bool, producer int64, number
 			}
 		}
 		for i := range st.producers.count {
-			if pr := st.producers.at(i); pr.number > 0 && !aborted[pr.id] {
-				fn(st.key, st.logStart > 0, pr.id, pr.number)
+			pr := st.producers.at(i)
+			number := pr.number
+			if number > 0 && aborted[pr.id] {
+				number--
+			}
+
+			if number > 0 {
+				fn(st.key, st.logStart > 0, pr.id, number)
 			}
 		}
 	}

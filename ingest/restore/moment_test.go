@@ -494,6 +494,19 @@ func (j *jobs) both(number uint64) {
 	}
 }
 
+// open begins a transaction of producer 1 in shard 2, with some batches.
+func (j *jobs) open(number uint64, batches int32) {
+	j.t.Helper()
+	k := partition.Key{Topic: j.topic.ID, Partition: 1}
+	j.do(2, &partition.BeginTransaction{Key: k, ProducerID: 1, Number: number})
+
+	for i := range batches {
+		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: int32(number) - 1 + i}})
+		b.Add(1, nil, fmt.Appendf(nil, "1/%d", number))
+		j.do(2, &partition.Produce{Key: k, Batch: b.Build()})
+	}
+}
+
 // Ten transactions are in the store. Whatever follows, and in a copy of the bucket, these return, and
 // no half of another one.
 func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
@@ -511,6 +524,19 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 		"segments were merged away": {func(j *jobs, segments []string) time.Time {
 			j.lose(segments[0])
 			j.lose(segments[8])
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"the last one was merged away, and the next is open": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[9])
+			j.open(11, 1)
+			j.seal(2)
+			j.checkpoint()
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"one was merged away, and the producer's newest batches are lost": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[8])
+			j.open(11, 6)
+			j.checkpoint()
 			return time.Time{}
 		}, [2]int{10, 10}},
 		"a shard dies that seemed idle": {func(j *jobs, _ []string) time.Time {
