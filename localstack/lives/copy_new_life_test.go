@@ -254,3 +254,41 @@ func TestACopyFollowsARestoredSourceThatNoLongerHasItsLastSegment(t *testing.T) 
 		s.must(s.round(restore.CopyOptions{}))
 	})
 }
+
+// The source's ends name the copy's life among those that it descends from, whichever way the bucket has come.
+func TestACopyDoesNotFollowThePromotionOfABucketThatWasPutBackAndRestored(t *testing.T) {
+	for _, putBack := range []bool{false, true} {
+		t.Run(fmt.Sprint("put back=", putBack), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.createWith("kept", topicConfigs[0])
+				s.checkpoint()
+
+				restored := s.bucket.Store
+				if putBack {
+					restored = s.duplicate(s.bucket).Store
+				}
+
+				p := s.history.topics[len(s.history.topics)-1].partitions[0]
+				s.write(p, nil)
+				s.writable(p.key()).upload()
+				s.must(s.round(restore.CopyOptions{}))
+
+				s.stop()
+				s.restoreAndStart(restored)
+				s.checkpoint()
+				s.stop()
+
+				second := s.emptyBucket()
+				s.must(s.round(restore.CopyOptions{To: second.Store}))
+				s.promote(second)
+
+				err := s.round(restore.CopyOptions{From: second.Store})
+				if putBack {
+					s.expect(err, restore.ErrCopyRefused, "histories differ")
+				} else {
+					s.must(err)
+				}
+			})
+		})
+	}
+}

@@ -29,8 +29,12 @@ func checkNewLifeHasAll(ctx context.Context, r *round) error {
 
 	switch {
 	case promoted == nil || promoted.Owner != r.last.Owner:
-		if descends, err := replacedADescendant(ctx, r); descends || err != nil {
+		descends, err := replacedADescendant(ctx, r)
+		if err != nil {
 			return err
+		}
+		if descends {
+			return checkDescendantHasAll(ctx, r)
 		}
 		return checkSameSite(ctx, r, promoted)
 	case r.last.goesBeyond(promoted):

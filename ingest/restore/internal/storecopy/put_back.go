@@ -138,6 +138,53 @@ func (l *lastRecords) compare(ctx context.Context, id uint32, last *lastSegment,
 	return nil
 }
 
+// checkDescendantHasAll is for a source that was promoted from a restore of the copy's life. It has no checkpoint of that
+// life, so only its records tell whether the restored bucket had come as far as the copy.
+func checkDescendantHasAll(ctx context.Context, r *round) error {
+	l := &lastRecords{Copier: r.Copier, point: r.last, newest: r.newest().Cut}
+	if err := l.openSource(ctx); err != nil {
+		return fmt.Errorf("the source %s: %w", r.o.From, err)
+	}
+	defer l.source.Close()
+
+	for id := range r.last.Shards {
+		last, err := l.lastSegment(ctx, id)
+		if err != nil && !lost(err) {
+			return fmt.Errorf("the destination %s: %w", r.o.To, err)
+		}
+		if last == nil {
+			continue
+		}
+
+		lacks, err := l.lacksAny(ctx, last.records)
+		if err != nil {
+			return fmt.Errorf("the source %s: %w", r.o.From, err)
+		}
+		if lacks {
+			return historiesDiffer(r)
+		}
+	}
+	return nil
+}
+
+// lacksAny leaves out the records that retention, compaction or a topic's deletion may have taken from the source.
+func (l *lastRecords) lacksAny(ctx context.Context, records []lastRecord) (bool, error) {
+	for _, copied := range records {
+		v := l.source.View(copied.key)
+		found, err := l.source.At(ctx, &v, copied.offset)
+		if err != nil {
+			return false, err
+		}
+
+		isCompacted := strings.Contains(v.Config["cleanup.policy"], "compact")
+		mustHave := v.Manifest != nil && !isCompacted && copied.offset >= max(v.LogStart, v.CleanedTo)
+		if found.Contradicts(copied.fingerprint) || mustHave && found == NoRecord && copied.fingerprint != NoRecord {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 func (l *lastRecords) openSource(ctx context.Context) error {
 	if l.source != nil {
 		return nil
