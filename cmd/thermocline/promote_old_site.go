@@ -103,10 +103,17 @@ type leftBehind struct {
 	restore.Remainder
 }
 
+const exportWhole = "Export a topic without --missing-from: thermocline replay TOPIC --store OLD_URL --isolation read-committed --format json\n" +
+	"Export a table with: thermocline table export TOPIC --store OLD_URL --output DIRECTORY"
+
 func (l leftBehind) table(out io.Writer) error {
-	if !l.Complete {
+	switch {
+	case !l.Complete:
 		_, _ = fmt.Fprintln(out, "The old site's disks may have records that its store lacks. Start its brokers: within a minute they upload those.")
-	} else if len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows)+len(l.Retentions) == 0 {
+	case len(l.Partitions)+len(l.Gaps)+len(l.Objects)+len(l.Damage)+len(l.Rows)+len(l.Retentions) > 0:
+	case len(l.Deleted) > 0:
+		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks, but for those that were deleted here.")
+	default:
 		_, _ = fmt.Fprintln(out, "The old site has no record that the promoted site lacks.")
 	}
 
@@ -121,7 +128,7 @@ func (l leftBehind) table(out io.Writer) error {
 	}
 	if len(l.Gaps)+len(l.Objects) > 0 {
 		_, _ = fmt.Fprintln(out, "`thermocline promote --old-store` copies lost objects over, but for a table's metadata file: put that back under the same key.")
-		_, _ = fmt.Fprintln(out, "`thermocline replay --store OLD_URL` exports the records of a gap that stays.")
+		_, _ = fmt.Fprintln(out, "`thermocline replay --store OLD_URL --isolation read-committed` exports the records of a gap that stays.")
 	}
 	for _, change := range l.Schemas {
 		_, _ = fmt.Fprintf(out, "SCHEMA only at the old site: %s\n", change)
@@ -142,7 +149,7 @@ func (l leftBehind) table(out io.Writer) error {
 		_, _ = fmt.Fprintf(out, "RETENTION raised at the old site after the copy: %s\n", raised)
 	}
 	if len(l.Retentions) > 0 {
-		_, _ = fmt.Fprintln(out, "The promoted site may have deleted records of these. Export each without --missing-from: thermocline replay TOPIC --store OLD_URL --format json")
+		_, _ = fmt.Fprintln(out, "The promoted site may have deleted records of these. "+exportWhole)
 	}
 	l.printUndone(out)
 	if len(l.Partitions) == 0 {
@@ -168,6 +175,13 @@ func (l leftBehind) table(out io.Writer) error {
 
 // printUndone prints what does not keep the old store from becoming a copy.
 func (l leftBehind) printUndone(out io.Writer) {
+	for _, name := range l.Deleted {
+		_, _ = fmt.Fprintf(out, "DELETED here, and still at the old site: records of %s\n", name)
+	}
+	if len(l.Deleted) > 0 {
+		_, _ = fmt.Fprintln(out, "Going back deletes them there too. That is right if this site's retention, trims and deletions are meant. Otherwise save them first. "+exportWhole)
+	}
+
 	for _, trim := range l.Trims {
 		_, _ = fmt.Fprintf(out, "TRIM only at the old site: %s\n", trim)
 	}

@@ -34,6 +34,19 @@ func TestWhatAFailoverHasBroughtBackIsPrinted(t *testing.T) {
 	}
 }
 
+func TestWhatThePromotedSiteHasDeletedIsPrinted(t *testing.T) {
+	var out strings.Builder
+	if err := (leftBehind{Complete: true, Remainder: restore.Remainder{Deleted: []string{"table t"}}}).table(&out); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, want := range []string{"lacks, but for those that were deleted here", "DELETED here, and still at the old site: records of table t", "table export"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("expected %q in\n%s", want, out.String())
+		}
+	}
+}
+
 func TestARetentionThatWasRaisedAtTheOldSiteIsPrinted(t *testing.T) {
 	const raised = "topic t, by retention.ms"
 

@@ -113,6 +113,10 @@ func Rejoin(ctx context.Context, o CopyOptions, discard bool) (left []LeftBehind
 		o.Say("WARNING: the old site had %s, which the promoted site lacks or has otherwise. If the old one was right, change it again", name)
 	}
 
+	for _, name := range remainder.Deleted {
+		o.Say("the old site gives up the records of %s that the promoted site has deleted", name)
+	}
+
 	o.Say("the destination is the store of the site that was replaced: it keeps the segments that both have, and becomes a copy")
 	h = h.Next(storecopy.Discarded, o.From.String())
 	h.Beyond, h.Compared = max(h.Beyond, beyondAll(promoted)), ends.checksum

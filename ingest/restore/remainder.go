@@ -27,8 +27,10 @@ type Remainder struct {
 	Damage []string `json:"damage,omitempty"`
 	// Rows describe those of tables that the promoted site lacks, and that the replaced site's topics no longer have.
 	Rows []string `json:"rows,omitempty"`
-	// Retentions name the topics that the replaced site has made to keep more since it was copied.
+	// Retentions name the topics and tables that the replaced site has made to keep more since it was copied.
 	Retentions []string `json:"retentions,omitempty"`
+	// Deleted name those of which it still has copied records that the promoted site has deleted.
+	Deleted []string `json:"deleted,omitempty"`
 	// Changes name the topics, users, ACLs, quotas and settings that the replaced site has changed since it was copied.
 	Changes []string `json:"changes,omitempty"`
 	// Trims describe the records that only the replaced site has deleted, and Groups name those that have offsets only there.
@@ -49,7 +51,7 @@ type Remainder struct {
 	owner   string
 }
 
-// Empty tells that there is nothing of the kind, but for what the failover has only undone, such as Trims.
+// Empty tells that there is nothing of the kind, but for Deleted, and for what the failover has only undone, such as Trims.
 func (r *Remainder) Empty() bool {
 	return len(r.Gaps)+len(r.Schemas)+len(r.Objects)+len(r.Damage)+len(r.Rows)+len(r.Retentions)+len(r.Changes) == 0
 }
@@ -127,6 +129,7 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
 	r.Trims = slices.Concat(undoneTrims(ends, old, plan), undoneTableTrims(ends, oldTables, promotedTables))
+	r.Deleted = slices.Concat(deletedSince(ends, old, plan), rowsDeletedSince(ends, oldTables, promotedTables))
 	r.RowsBack = rowsThatAreBack(ends, oldTables, promotedTables)
 	r.Groups = groupsOnlyIn(old, plan)
 	r.Compactions = compactionsBeyond(ends, old, plan)

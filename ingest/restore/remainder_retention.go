@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"thermocline/ingest/partition"
 	"thermocline/metadata"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
@@ -47,33 +48,89 @@ func defaultsIn(cut *format.Cut) (d Defaults, err error) {
 	return d, err
 }
 
-// raisedRetentions names the topics whose copied records the old site keeps for longer than the copy has said, with those settings.
+// atPromotedSite returns the defaults with which a promoted site begins. What was set for a single broker is not among them.
+func (d Defaults) atPromotedSite() map[string]string {
+	defaults := maps.Clone(d.InForce)
+	maps.Copy(defaults, d.Dynamic)
+	return defaults
+}
+
+// raisedRetentions names the topics and tables whose copied records the old site keeps for longer than the copy has said, with those settings.
 func raisedRetentions(ends *Ends, old *Plan) (raised []string, _ error) {
 	defaults, err := defaultsIn(old.Cut)
 	if ends.Keeping == nil || err != nil {
 		return nil, err
 	}
 
-	before, after := ends.Defaults.InForce, defaults.InForce
-	if before == nil || after == nil {
-		before, after = ends.Defaults.Dynamic, defaults.Dynamic
+	before, after := ends.Defaults.Dynamic, defaults.Dynamic
+	if ends.Defaults.InForce != nil && defaults.InForce != nil {
+		before, after = ends.Defaults.atPromotedSite(), defaults.InForce
 	}
 
-	hasCopied := map[metadata.TopicID]bool{}
+	// A table may have the rows of copied records that its topic has given up.
+	wasCopied, hasCopied := map[metadata.TopicID]bool{}, map[metadata.TopicID]bool{}
 	for key, v := range servedPartitions(old) {
+		wasCopied[key.Topic] = wasCopied[key.Topic] || ends.of(key).Offset > 0
 		hasCopied[key.Topic] = hasCopied[key.Topic] || v.LogStart < ends.of(key).Offset
 	}
 
 	for _, t := range old.Topics {
 		copied := settings.Keeping{Config: ends.Keeping[t.ID.String()], Defaults: before}
-		names := copied.RemovesMore(settings.Keeping{Config: t.Config, Defaults: after})
-		mayDelete := hasCopied[t.ID] && !maps.Equal(copied.Config, keepingAll())
+		if maps.Equal(copied.Config, keepingAll()) || metadata.ReservedTopic(t.Name) {
+			continue
+		}
 
-		if len(names) > 0 && mayDelete && !metadata.ReservedTopic(t.Name) {
+		names := copied.RemovesMore(settings.Keeping{Config: t.Config, Defaults: after})
+		if len(names) > 0 && hasCopied[t.ID] {
 			raised = append(raised, fmt.Sprintf("topic %s, by %s", t.Name, strings.Join(names, " and ")))
+		}
+
+		names = settings.TableOf(copied.Config).RemovesMore(settings.TableOf(t.Config))
+		if len(names) > 0 && wasCopied[t.ID] {
+			raised = append(raised, fmt.Sprintf("table %s, by %s", t.Name, strings.Join(names, " and ")))
 		}
 	}
 
 	slices.Sort(raised)
 	return raised, nil
+}
+
+// deletedSince names the topics of which the old site still has copied records that the promoted site has deleted.
+//
+// It goes by the log starts, so it also notices what no recorded setting explains, such as a default in the file of a broker of 0.3.0.
+// But ordinary retention looks the same, so going back does not wait for these.
+func deletedSince(ends *Ends, old, promoted *Plan) []string {
+	present := maps.Collect(servedPartitions(promoted))
+
+	names := map[string]bool{}
+	for key, was := range servedPartitions(old) {
+		now, exists := present[key]
+		isGone := !exists || now.LogStart > was.LogStart
+		if isGone && was.LogStart < ends.of(key).Offset && !metadata.ReservedTopic(was.Topic) {
+			names["topic "+was.Topic] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// rowsDeletedSince does the same for tables that outlive their topics.
+func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
+	present := tablesByTopic(promoted)
+
+	for _, t := range old {
+		now := present[t.topic.ID]
+		for n := range t.logStarts {
+			got := ends.of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
+
+			to := got.Offset
+			if n < len(now.logStarts) {
+				to = min(to, now.firstRow(int32(n)))
+			}
+			if got.Outlives && t.rowsWithin(n, got.First, to) != nil {
+				names = append(names, "table "+t.topic.Name)
+				break
+			}
+		}
+	}
+	return names
 }

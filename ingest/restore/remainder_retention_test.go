@@ -1,9 +1,12 @@
 package restore
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"time"
+
+	"thermocline/metadata/settings"
 )
 
 // The old site has recorded no defaults, as brokers of 0.3.0.
@@ -34,5 +37,35 @@ func TestARaisedRetentionIsNamedOnlyForCopiedRecords(t *testing.T) {
 		if found, err := raisedRetentions(&c.ends, old); err != nil || !slices.Equal(found, c.want) {
 			t.Errorf("%s: expected %q, found %q and %v", name, c.want, found, err)
 		}
+	}
+}
+
+func TestARaisedRetentionOfATableIsNamed(t *testing.T) {
+	f := newFormer(t)
+	topic := f.topic("t", 1)
+	f.write(topic, 0, 4)
+	f.upload(1, true, false)
+	f.cut()
+	old := looked(t, f.store, time.Time{})
+	old.Topics[0].Config = map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"}
+
+	id := topic.ID.String()
+	short := map[string]map[string]string{id: {settings.TableValues: "text", settings.TableRetention: "1000"}}
+
+	for offset, want := range map[int64][]string{0: nil, 2: {"table t, by " + settings.TableRetention}} {
+		ends := &Ends{Topics: map[string][]End{id: {{Offset: offset}}}, Keeping: short}
+		if found, err := raisedRetentions(ends, old); err != nil || !slices.Equal(found, want) {
+			t.Errorf("copied up to %d: expected %q, found %q and %v", offset, want, found, err)
+		}
+	}
+}
+
+// The old brokers have kept all by a setting of their own, which the promoted site's brokers lack.
+func TestAPromotedSiteBeginsWithTheDefaultOfTheWholeCluster(t *testing.T) {
+	d := Defaults{InForce: map[string]string{"log.retention.ms": "-1", "log.retention.bytes": "5"}, Dynamic: map[string]string{"log.retention.ms": "1000"}}
+
+	want := map[string]string{"log.retention.ms": "1000", "log.retention.bytes": "5"}
+	if found := d.atPromotedSite(); !maps.Equal(found, want) {
+		t.Errorf("expected %v, found %v", want, found)
 	}
 }

@@ -147,6 +147,33 @@ func TestATrimThatThePromotionHasUndoneIsNamedAfterRetention(t *testing.T) {
 }
 
 // The old site's settings can be as they were, after a lower retention or `off` has removed the rows.
+func TestRowsThatThePromotedTableHasGivenUpAreNamed(t *testing.T) {
+	topic := &metadata.Topic{Name: "t"}
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500, Outlives: true}}}}
+
+	from := func(offset int64) []keptTable {
+		v := &tables.Version{}
+		v.Start, v.Next = []int64{0}, []int64{900}
+		return []keptTable{{topic: topic, version: v, logStarts: []int64{400}, firstRows: map[int32]int64{0: offset}}}
+	}
+
+	for name, c := range map[string]struct {
+		old, promoted []keptTable
+		named         bool
+	}{
+		"nothing":                {from(0), from(0), false},
+		"some have expired here": {from(0), from(100), true},
+		"at both sites":          {from(100), from(100), false},
+		"only at the old site":   {from(100), from(0), false},
+		"none of the copied":     {from(500), from(600), false},
+		"switched off here":      {from(0), nil, true},
+	} {
+		if found := rowsDeletedSince(ends, c.old, c.promoted); slices.Equal(found, []string{"table t"}) != c.named {
+			t.Errorf("%s: expected that the table is named: %t, found %q", name, c.named, found)
+		}
+	}
+}
+
 func TestRowsThatTheOldTableHasGivenUpAreNamed(t *testing.T) {
 	topic := &metadata.Topic{Name: "t"}
 	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500}}}}

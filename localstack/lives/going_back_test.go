@@ -225,6 +225,35 @@ func TestARetentionThatOnlyTheOldSiteHadRaisedStaysNamed(t *testing.T) {
 	}
 }
 
+// No recorded setting need explain it: the old brokers may have had a default that no checkpoint tells of.
+func TestWhatOnlyThePromotedSiteHasDeletedIsNamed(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		old := s.bucket.Store
+		s.promote(s.to)
+		s.bucket.Store = s.to.Store
+		s.must(s.start(s.join()))
+
+		expect := func(names ...string) {
+			s.sleep(5 * time.Minute)
+			s.checkpoint()
+
+			remainder, err := restore.FindRemainder(s.ctx, s.to.Store, old)
+			s.must(err)
+			if !slices.Equal(remainder.Deleted, names) || !remainder.Empty() {
+				s.failf("expected only %q, found %+v", names, remainder)
+			}
+		}
+		expect()
+
+		p := s.history.partitions()[0]
+		s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: 5})
+		expect("topic " + p.topic.name)
+	})
+}
+
 func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
 	for _, copied := range []bool{false, true} {
 		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {

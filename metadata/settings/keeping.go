@@ -52,10 +52,10 @@ type Keeping struct {
 	Config, Defaults map[string]string
 }
 
-// Own returns only those of the topic's configs that count.
+// Own returns only those of the topic's configs that count, also for its table.
 func (k Keeping) Own() map[string]string {
 	own := maps.Clone(k.Config)
-	maps.DeleteFunc(own, func(name, _ string) bool { return keeping[name] == nil })
+	maps.DeleteFunc(own, func(name, _ string) bool { return keeping[name] == nil && !slices.Contains(keepingRows, name) })
 	return own
 }
 
@@ -81,4 +81,33 @@ func (k Keeping) value(name string) (value string, known bool) {
 		value, known = k.Defaults[s.Inherits]
 	}
 	return strings.TrimSpace(value), known
+}
+
+// keepingRows are the topic configs that decide which rows of a table stay.
+var keepingRows = []string{TableValues, TableMode, TableRetention, TableStart, TableErase}
+
+// RemovesMore returns the names of the configs by which t may lack rows that other keeps beyond its topic's records.
+func (t TopicTable) RemovesMore(other TopicTable) (names []string) {
+	switch {
+	case !other.Outlives():
+		return nil
+	case !t.Enabled():
+		return []string{TableValues}
+	case t.Mode != other.Mode:
+		return []string{TableMode}
+	}
+
+	keepsLonger := t.RetentionMs != KeepForEver && (other.RetentionMs == KeepForEver || other.RetentionMs > t.RetentionMs)
+	if keepsLonger {
+		names = append(names, TableRetention)
+	}
+	if t.StartMs > other.StartMs {
+		names = append(names, TableStart)
+	}
+
+	erasures := []string{EraseNever, EraseAuto, EraseAlways}
+	if slices.Index(erasures, t.Erase) > slices.Index(erasures, other.Erase) {
+		names = append(names, TableErase)
+	}
+	return names
 }

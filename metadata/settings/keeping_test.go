@@ -25,3 +25,34 @@ func TestATopicKeepsByItsOwnSettingsBeforeTheDefaults(t *testing.T) {
 		}
 	}
 }
+
+func TestATableThatIsMadeToKeepMoreIsToldByItsSettings(t *testing.T) {
+	table := func(configs ...string) TopicTable {
+		config := map[string]string{TableValues: "text", TableRetention: "1000"}
+		for _, c := range configs {
+			name, value, _ := strings.Cut(c, "=")
+			config[name] = value
+		}
+		return TableOf(Keeping{Config: config}.Own())
+	}
+
+	for want, pairs := range map[string][][2]TopicTable{
+		TableValues:    {{table(TableValues + "=off"), table()}},
+		TableMode:      {{table(TableMode + "=upsert"), table()}},
+		TableRetention: {{table(), table(TableRetention + "=-1")}, {table(), table(TableRetention + "=1001")}, {table(TableRetention + "=-2"), table()}},
+		TableStart:     {{table(TableStart + "=2"), table(TableStart + "=1")}, {table(TableStart + "=2"), table()}},
+		TableErase:     {{table(), table(TableErase + "=false")}, {table(TableErase + "=true"), table()}},
+		"":             {{table(), table()}, {table(), table(TableValues + "=bytes")}, {table(TableValues + "=off"), table(TableRetention + "=-2")}},
+	} {
+		for _, pair := range pairs {
+			before, after := pair[0], pair[1]
+			if found := strings.Join(before.RemovesMore(after), " "); found != want {
+				t.Errorf("from %+v to %+v: expected %q, found %q", before, after, want, found)
+			}
+
+			if back := after.RemovesMore(before); back != nil && want != TableMode {
+				t.Errorf("from %+v to %+v: expected that nothing more is kept, found %q", after, before, back)
+			}
+		}
+	}
+}
