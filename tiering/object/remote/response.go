@@ -31,6 +31,8 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		found = "a listing without a body"
 	case r.URL.Query().Has("list-type") && isOtherXML(peek(resp, errorBytes)):
 		found = "XML that is no listing"
+	case isForeignResult(r, resp):
+		found = "success with neither the headers nor a result of S3, as a proxy's notice has it"
 	case isForeignSuccess(r, resp):
 		found = "HTTP 200 with neither the headers nor the XML of S3, as a proxy gives it that has no route to the store"
 	case r.Method == http.MethodPut && resp.Header.Get("ETag") != "":
@@ -100,16 +102,50 @@ func isForeignSuccess(r *http.Request, resp *http.Response) bool {
 	return !bytes.HasPrefix(text, []byte("<")) && (len(text) > 0 || len(beginning) < errorBytes)
 }
 
-// isOtherXML tells a document that does not begin as a listing. minio-go takes any for one.
+// results is how the roots of S3's XML begin, in the response to a deletion or a step of an upload.
+var results = regexp.MustCompile(`^(Delete|Initiate|Create|Complete|Error)`)
+
+// isForeignResult tells a notice that answers a write. It may have an ETag, or begin like XML. The
+// libraries would find no failure in it, and count the objects as stored or deleted.
+func isForeignResult(r *http.Request, resp *http.Response) bool {
+	writes := r.Method == http.MethodPost || r.Method == http.MethodDelete || isUpload(r)
+	if !writes || !isAboutObjects(r) || hasAnyHeader(resp, storeHeaders...) {
+		return false
+	}
+
+	var beginning []byte
+	if resp.ContentLength != 0 {
+		beginning = peek(resp, errorBytes)
+	}
+
+	root, found := rootOf(beginning)
+	switch {
+	case found:
+		return !results.MatchString(root)
+	case len(beginning) == 0:
+		return r.Method == http.MethodPost
+	}
+
+	// A store that takes long to complete an upload sends white space first.
+	text := bytes.TrimLeft(beginning, "\ufeff \t\r\n")
+	return len(text) > 0 && !bytes.HasPrefix(text, []byte("<?xml"))
+}
+
+// isOtherXML tells a document that does not begin as a listing. minio-go takes any for one. The library refuses what is no XML.
 func isOtherXML(beginning []byte) bool {
+	root, found := rootOf(beginning)
+	return found && !strings.HasPrefix(root, "List")
+}
+
+func rootOf(beginning []byte) (name string, found bool) {
 	decoder := xml.NewDecoder(bytes.NewReader(beginning))
 	for {
 		token, err := decoder.RawToken()
 		if err != nil {
-			return false // The library refuses what is no XML.
+			return "", false
 		}
 		if root, found := token.(xml.StartElement); found {
-			return !strings.HasPrefix(root.Name.Local, "List")
+			return root.Name.Local, true
 		}
 	}
 }

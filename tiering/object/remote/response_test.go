@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"encoding/xml"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -100,6 +101,29 @@ func TestOnlyAListingPassesForOne(t *testing.T) {
 	}
 }
 
+func TestANoticeIsNoResultOfAWrite(t *testing.T) {
+	for _, request := range [][2]string{
+		{http.MethodPost, "/bucket?delete"}, {http.MethodPost, "/bucket/key?uploads"}, {http.MethodPost, "/bucket/key?uploadId=1"},
+		{http.MethodDelete, "/bucket/key"}, {http.MethodPut, "/bucket/key"},
+	} {
+		notices := []string{`{"status":"maintenance"}`, "<html><body>Back soon</body></html>", `<?xml version="1.0"?><status>down</status>`, "Back soon"}
+		if request[0] == http.MethodPost {
+			notices = append(notices, "")
+		}
+
+		for _, notice := range notices {
+			r := httptest.NewRequest(request[0], request[1], nil)
+			r.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
+
+			header := http.Header{"Content-Type": {"text/plain"}, "Etag": {`"1234567"`}}
+			resp := &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Header: header, Body: io.NopCloser(strings.NewReader(notice))}
+			if Transport(object.Options{}).fromTheStore(r, resp) == nil {
+				t.Errorf("%v: expected %q to count as an outage", request, notice)
+			}
+		}
+	}
+}
+
 func TestAStoreWithoutRequestIDsSucceeds(t *testing.T) {
 	for name, c := range map[string]struct{ method, target, header, body string }{
 		"an empty object":       {http.MethodHead, "/bucket/key", "Last-Modified", ""},
@@ -107,6 +131,7 @@ func TestAStoreWithoutRequestIDsSucceeds(t *testing.T) {
 		"a new bucket":          {http.MethodPut, "/bucket", "Server", ""},
 		"a setting that is off": {http.MethodGet, "/bucket?versioning", "Server", ""},
 		"a deletion":            {http.MethodPost, "/bucket?delete", "Server", "<DeleteResult/>"},
+		"a slow, declared one":  {http.MethodPost, "/bucket/key?uploadId=1", "Server", xml.Header + strings.Repeat(" ", errorBytes) + "<CompleteMultipartUploadResult/>"},
 		"a slow completion":     {http.MethodPost, "/bucket/key?uploadId=1", "Server", strings.Repeat(" ", errorBytes) + "<CompleteMultipartUploadResult/>"},
 	} {
 		resp := &http.Response{StatusCode: http.StatusOK, ContentLength: int64(len(c.body)), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(c.body))}
