@@ -135,17 +135,28 @@ func batchLimit(inForce map[string]string) int32 {
 	return int32(min(max(limit, returnBatch), returnBytes))
 }
 
+// configsToReturn returns those with which a deleted topic is made again.
+func configsToReturn(former map[string]string) map[string]*string {
+	configs := map[string]*string{}
+	for k, v := range former {
+		configs[k] = &v
+	}
+
+	if configs[settings.MirrorOf] != nil { // With its epoch base alone, it would pass for one that has been cut over.
+		delete(configs, settings.EpochBase)
+	}
+
+	delete(configs, settings.MirrorOf)   // its records come from a producer now
+	delete(configs, settings.TableOwner) // brokers of 0.3.0 refuse the name
+	delete(configs, settings.MirrorEnded)
+	return configs
+}
+
 // prepareTopic makes the topic as it was, unless it is there, and returns its settings as far as they can be
 // read. A dry run makes the same checks, and nothing else.
 func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *replay.Topic, dryRun bool) (map[string]string, error) {
 	adm := kadm.NewClient(cl)
-	ctx, configs := cmd.Context(), map[string]*string{}
-	for k, v := range t.Config {
-		configs[k] = &v
-	}
-	delete(configs, settings.MirrorOf)   // its records come from a producer now
-	delete(configs, settings.TableOwner) // brokers of 0.3.0 refuse the name
-	delete(configs, settings.MirrorEnded)
+	ctx, configs := cmd.Context(), configsToReturn(t.Config)
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
 	would, err := adm.ValidateCreateTopics(ctx, partitions, -1, configs, t.Name)
 	if err != nil {

@@ -150,7 +150,7 @@ func (m *moving) move(cmd *cobra.Command) error {
 		return err
 	}
 	if err := m.brokers.CheckMayScrub(ctx); err != nil {
-		return fmt.Errorf("nothing was moved, since the last check could not run: %w", err)
+		return fmt.Errorf("this run has changed nothing, since the last check could not run: %w", err)
 	}
 
 	log := &copyLog{out: cmd.ErrOrStderr()}
