@@ -378,6 +378,11 @@ func (m *mirror) abandonSource(ctx context.Context) error {
 			return err
 		}
 	}
+
+	if len(topics) > 0 {
+		m.say.line("warning: the group of a job that writes to Kafka can be ahead of its results here, even with transactions. " +
+			"Set it back before it runs, or it skips that work: see \"Consumers after a loss\" in docs/recovery.md")
+	}
 	return m.release(ctx, topics, nil)
 }
 

@@ -168,7 +168,14 @@ func TestAllCopiesOfOneLostSourceOpen(t *testing.T) {
 		must(t, err)
 	}
 
-	must(t, newTestMirror(t, nil, target, ".*", ".*").abandonSource(t.Context()))
+	var said strings.Builder
+	m := newTestMirror(t, nil, target, ".*", ".*")
+	m.say.out = &said
+
+	must(t, m.abandonSource(t.Context()))
+	if !strings.Contains(said.String(), "ahead of its results") {
+		t.Errorf("expected a warning for jobs that write to Kafka, found %q", said.String())
+	}
 	if left, err := target.mirrorsAmong(t.Context(), []string{"a", "b"}); err != nil || len(left) > 0 {
 		t.Errorf("expected no mirror to stay, found %v and %v", left, err)
 	}

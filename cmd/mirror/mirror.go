@@ -22,7 +22,7 @@ const (
 	commitTime = 5 * time.Second
 	// breath is the pause between rounds that end early.
 	breath = 300 * time.Millisecond
-	// patience is how long a run that is to end tries while nothing is copied.
+	// patience is how long a run that is to end bears trouble while it does not catch up.
 	patience = 2 * time.Minute
 )
 
@@ -148,6 +148,11 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 	return r
 }
 
+// catchesUp tells that a copy has grown, and has more to come. What producers write meanwhile would keep a run going for ever.
+func (r *round) catchesUp() bool {
+	return slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew && p.lag() > 0 })
+}
+
 func (m *mirror) status(r *round) string {
 	line := fmt.Sprintf("%s, %s: %v", count(len(r.mirrors), "topic"), count(len(r.groups), "group"), m.trend)
 	if len(r.first()) > 0 {
@@ -177,7 +182,7 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 		switch {
 		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
 			return nil, errors.Join(trouble...)
-		case len(trouble) == 0 || moving:
+		case len(trouble) == 0 || moving && r.catchesUp():
 			well = time.Now()
 		case !follow && troubled && time.Since(well) > m.patience: // One round can take longer than that.
 			return nil, errors.Join(trouble...)

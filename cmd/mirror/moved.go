@@ -113,8 +113,12 @@ func (p *movedPair) check(ctx context.Context, source, target *cluster) error {
 		return stuck(fmt.Sprintf("it was cut over before, and the source has a record or a commit at offset %d, where the cut-over has aborted a transaction here. "+
 			"So only the source has that record, or that transaction's: %s", displaced, remedy))
 	case p.from.end > p.to.end:
-		return stuck(fmt.Sprintf("it was cut over before, and only the source has the offsets %d to %d. If nobody has written here, %s. Else %s",
-			max(p.to.end, p.from.start), p.from.end-1, startAnew, remedy))
+		var restored string
+		if p.to.end == 0 { // Records that are published again have this cluster's leader epochs, so none counts as copied.
+			restored = "If it was restored here with `restore --topic`, it may have them after all: leave it out (--exclude). "
+		}
+		return stuck(fmt.Sprintf("it was cut over before, and only the source has the offsets %d to %d. %sIf nobody has written here, %s. Else %s",
+			max(p.to.end, p.from.start), p.from.end-1, restored, startAnew, remedy))
 	}
 
 	switch late, err := p.endsLate(ctx, source, target); {

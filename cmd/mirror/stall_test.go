@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -74,5 +75,30 @@ func TestOnceEndsWhenNothingComes(t *testing.T) {
 	}
 	if found := rounds.Load(); found != 2 {
 		t.Errorf("expected a second round, however long the first has taken, found %d", found)
+	}
+}
+
+// The source never lists its groups, and each round finds a new record.
+func TestOnceEndsWithLastingTroubleAlthoughProducersWrite(t *testing.T) {
+	t.Parallel()
+	source := faked(t, "source", kmsg.ListGroups, func(kmsg.Request) kmsg.Response {
+		return &kmsg.ListGroupsResponse{ErrorCode: kerr.RequestTimedOut.Code}
+	})
+	impatient, err := kgo.NewClient(append(source.raw.Opts(), kgo.RequestRetries(0))...)
+	must(t, err)
+	defer impatient.Close()
+
+	m := newTestMirror(t, newCluster(impatient), startBroker(t), "t", ".*")
+	m.patience = 0
+
+	const most = 10
+	var rounds int
+	_, err = m.run(t.Context(), false, func(*round) bool {
+		must(t, source.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: make([]byte, 10)}).FirstErr())
+		rounds++
+		return rounds == most
+	})
+	if err == nil || m.meter.total() == 0 {
+		t.Errorf("expected it to copy and then to give up, found %v after %d rounds and %d bytes", err, rounds, m.meter.total())
 	}
 }
