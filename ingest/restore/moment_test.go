@@ -484,14 +484,18 @@ func TestBucketWithoutItsMarker(t *testing.T) {
 // both commits a transaction of producer 1 in both shards.
 func (j *jobs) both(number uint64) {
 	j.t.Helper()
-	for id := uint32(1); id <= 2; id++ {
-		k := partition.Key{Topic: j.topic.ID, Partition: int32(id - 1)}
-		b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: int32(number) - 1}})
-		b.Add(1, nil, fmt.Appendf(nil, "1/%d", number))
-		j.do(id, &partition.BeginTransaction{Key: k, ProducerID: 1, Number: number})
-		j.do(id, &partition.Produce{Key: k, Batch: b.Build()})
-		j.do(id, &partition.EndTransaction{Key: k, ProducerID: 1, Number: number, Commit: true, Partitions: 2})
-	}
+	j.commitIn(1, partition.Key{Topic: j.topic.ID}, number)
+	j.commitIn(2, partition.Key{Topic: j.topic.ID, Partition: 1}, number)
+}
+
+// commitIn commits one of the two parts of a transaction of producer 1.
+func (j *jobs) commitIn(id uint32, k partition.Key, number uint64) {
+	j.t.Helper()
+	b := batch.NewBuilder(batch.BuilderOptions{Transactional: true, Producer: &batch.Producer{ID: 1, Sequence: int32(number) - 1}})
+	b.Add(1, nil, fmt.Appendf(nil, "1/%d", number))
+	j.do(id, &partition.BeginTransaction{Key: k, ProducerID: 1, Number: number})
+	j.do(id, &partition.Produce{Key: k, Batch: b.Build()})
+	j.do(id, &partition.EndTransaction{Key: k, ProducerID: 1, Number: number, Commit: true, Partitions: 2})
 }
 
 // open begins a transaction of producer 1 in shard 2, with some batches.
@@ -517,6 +521,18 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 		}
 		return at
 	}
+
+	third := partition.Key{Topic: metadata.TopicID{200}} // of the inputs, in shard 1
+
+	// Shard 2 is dead, and a segment of shard 1 is gone, so that the baseline moves past the markers before it.
+	mergeLater := func(j *jobs) time.Time {
+		j.seal(1)
+		j.add(1, third, 1)
+		j.lose(j.upload(1, true, false))
+		j.checkpoint(2)
+		return time.Time{}
+	}
+
 	for name, c := range map[string]struct {
 		story func(j *jobs, segments []string) time.Time
 		want  [2]int
@@ -545,6 +561,43 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 			j.seal(1)
 			idle(j, 2)
 			return time.Time{}
+		}, [2]int{10, 10}},
+		"a shard dies that seemed idle, and the other partition was trimmed": {func(j *jobs, _ []string) time.Time {
+			j.do(1, &partition.DeleteRecords{Key: partition.Key{Topic: j.topic.ID}, Offset: 2})
+			idle(j)
+			j.both(11)
+			j.seal(1)
+			idle(j, 2)
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"a shard dies that seemed idle, and the producer goes on in a third partition": {func(j *jobs, _ []string) time.Time {
+			idle(j)
+			j.both(11)
+			j.commitIn(1, partition.Key{Topic: j.topic.ID}, 12)
+			j.commitIn(1, third, 12)
+			j.seal(1)
+			idle(j, 2)
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"a merge does not excuse a part that was never uploaded": {func(j *jobs, _ []string) time.Time {
+			j.open(11, 1)
+			j.checkpoint()
+			j.commitIn(1, partition.Key{Topic: j.topic.ID}, 11)
+			return mergeLater(j)
+		}, [2]int{10, 10}},
+		"a merge does not excuse a part that is still open": {func(j *jobs, _ []string) time.Time {
+			j.open(11, 1)
+			j.seal(2)
+			j.checkpoint()
+			j.commitIn(1, partition.Key{Topic: j.topic.ID}, 11)
+			return mergeLater(j)
+		}, [2]int{10, 10}},
+		"a merge does not excuse a part in a gap before later markers": {func(j *jobs, _ []string) time.Time {
+			j.both(11)
+			j.lose(j.upload(2, true, false))
+			j.both(12)
+			j.seal(2)
+			return mergeLater(j)
 		}, [2]int{10, 10}},
 		"a shard dies after an upload": {func(j *jobs, _ []string) time.Time {
 			j.both(11)
