@@ -59,3 +59,17 @@ func TestARetentionThatWasRaisedAtTheOldSiteIsPrinted(t *testing.T) {
 		t.Errorf("expected the topic and how to export it, found\n%s", said)
 	}
 }
+
+// The promoted site has deleted records by the retention that the old one has raised.
+func TestADeletionDoesNotHideWhatOnlyTheOldSiteHas(t *testing.T) {
+	remainder := restore.Remainder{Retentions: []string{"topic t, by retention.ms"}, Deleted: []string{"topic t"}}
+
+	var out strings.Builder
+	if err := (leftBehind{Complete: true, Remainder: remainder}).table(&out); err != nil {
+		t.Fatal(err)
+	}
+
+	if said := out.String(); strings.Contains(said, "has no record") || !strings.Contains(said, "--isolation read-committed") {
+		t.Errorf("expected only how to export the committed records, found\n%s", said)
+	}
+}

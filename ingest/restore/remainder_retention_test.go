@@ -6,7 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"thermocline/ingest/partition"
+	"thermocline/metadata"
 	"thermocline/metadata/settings"
+	"thermocline/tiering/format"
 )
 
 // The old site has recorded no defaults, as brokers of 0.3.0.
@@ -40,11 +43,41 @@ func TestARaisedRetentionIsNamedOnlyForCopiedRecords(t *testing.T) {
 	}
 }
 
+func TestARetentionThatWasRaisedInTheBrokersFilesIsNamed(t *testing.T) {
+	f := newFormer(t)
+	topic := f.topic("t", 1)
+	f.write(topic, 0, 4)
+	f.upload(1, true, false)
+	f.cut()
+
+	retaining := func(ms string) *Plan {
+		p := looked(t, f.store, time.Time{})
+		rows := metadata.WithDefaults(cutRows(p.Cut), settings.NewValues(nil, nil, map[string]string{"log.retention.ms": ms}))
+
+		p.Cut.Rows = nil
+		for _, r := range rows {
+			p.Cut.Rows = append(p.Cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
+		}
+		return p
+	}
+
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 2}}}}
+	f.must(ends.noteKeeping(retaining("2000")))
+
+	for ms, want := range map[string][]string{"1000": nil, "2000": nil, "3000": {"topic t, by retention.ms"}} {
+		if found, err := raisedRetentions(ends, retaining(ms)); err != nil || !slices.Equal(found, want) {
+			t.Errorf("from 2000 to %s: expected %q, found %q and %v", ms, want, found, err)
+		}
+	}
+}
+
+// The topic has given up its records, so only the table has them.
 func TestARaisedRetentionOfATableIsNamed(t *testing.T) {
 	f := newFormer(t)
 	topic := f.topic("t", 1)
 	f.write(topic, 0, 4)
 	f.upload(1, true, false)
+	f.do(1, &partition.DeleteRecords{Key: partition.Key{Topic: topic.ID}, Offset: 4})
 	f.cut()
 	old := looked(t, f.store, time.Time{})
 	old.Topics[0].Config = map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"}
@@ -67,5 +100,25 @@ func TestAPromotedSiteBeginsWithTheDefaultOfTheWholeCluster(t *testing.T) {
 	want := map[string]string{"log.retention.ms": "1000", "log.retention.bytes": "5"}
 	if found := d.atPromotedSite(); !maps.Equal(found, want) {
 		t.Errorf("expected %v, found %v", want, found)
+	}
+}
+
+func TestATopicThatThePromotedSiteHasDeletedIsNamedOnlyForCopiedRecords(t *testing.T) {
+	f := newFormer(t)
+	topic := f.topic("t", 1)
+	f.write(topic, 0, 4)
+	f.upload(1, true, false)
+	f.cut()
+	old := looked(t, f.store, time.Time{})
+
+	f.remove(topic)
+	f.cut()
+	promoted := looked(t, f.store, time.Time{})
+
+	for offset, want := range map[int64][]string{0: nil, 2: {"topic t"}} {
+		ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: offset}}}}
+		if found := deletedSince(ends, old, promoted); !slices.Equal(found, want) {
+			t.Errorf("copied up to %d: expected %q, found %q", offset, want, found)
+		}
 	}
 }

@@ -254,6 +254,27 @@ func TestWhatOnlyThePromotedSiteHasDeletedIsNamed(t *testing.T) {
 	})
 }
 
+func TestGoingBackNamesATableThatThePromotedSiteHasDeleted(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createTable()
+		s.addRows(p)
+		s.promoteWithoutALoss()
+
+		old := s.bucket.Store
+		s.bucket.Store = s.to.Store
+		s.must(s.start(s.join()))
+		_, _, err := metadata.DeleteTopic(s.ctx, s.broker.etcd, p.topic.name, p.topic.id)
+		s.must(err)
+		s.checkpoint()
+
+		said := &output{}
+		_, _, err = restore.Rejoin(s.ctx, restore.CopyOptions{From: s.to.Store, To: old, Say: said.say}, false)
+		if s.must(err); !said.has("gives up the records of table " + p.topic.name) {
+			s.failf("expected the table to be named, found %q", said.lines)
+		}
+	})
+}
+
 func TestCompactionBeyondTheCopyIsNamed(t *testing.T) {
 	for _, copied := range []bool{false, true} {
 		t.Run(fmt.Sprint("copied=", copied), func(t *testing.T) {

@@ -15,6 +15,7 @@ func TestATopicKeepsByItsOwnSettingsBeforeTheDefaults(t *testing.T) {
 	}{
 		"both unknown":      {},
 		"one unknown":       {other: Keeping{Config: map[string]string{"retention.ms": "1"}}, want: "retention.ms"},
+		"the other unknown": {k: Keeping{Config: map[string]string{"retention.ms": "1"}}, want: "retention.ms"},
 		"a raised default":  {Keeping{Defaults: day}, Keeping{Defaults: forEver}, "retention.ms"},
 		"a lowered default": {k: Keeping{Defaults: forEver}, other: Keeping{Defaults: day}},
 		"its own":           {k: Keeping{Defaults: day}, other: Keeping{map[string]string{"retention.ms": "1"}, forEver}},
