@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"thermocline/ingest/archive"
+	"thermocline/ingest/partition"
 	"thermocline/ingest/restore"
+	"thermocline/metadata"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -288,6 +290,80 @@ func TestACopyDoesNotFollowThePromotionOfABucketThatWasPutBackAndRestored(t *tes
 				} else {
 					s.must(err)
 				}
+			})
+		})
+	}
+}
+
+// copyARecordOfANewTopic also returns the bucket as it was before that record.
+func (s scene) copyARecordOfANewTopic() (_ *partitionLog, older *memory.Store) {
+	s.createWith("kept", topicConfigs[0])
+	s.checkpoint()
+	older = s.duplicate(s.bucket).Store
+
+	p := s.history.topics[len(s.history.topics)-1].partitions[0]
+	s.write(p, nil)
+	s.writable(p.key()).upload()
+	s.must(s.round(restore.CopyOptions{}))
+	s.stop()
+	return p, older
+}
+
+// promoteANewCopy stops the cluster, and returns the store of the site that replaces it.
+func (s scene) promoteANewCopy() *memory.Store {
+	s.checkpoint()
+	s.stop()
+
+	second := s.emptyBucket()
+	s.must(s.round(restore.CopyOptions{To: second.Store}))
+	s.promote(second)
+	return second.Store
+}
+
+func TestACopyDoesNotFollowAPromotedDescendantWithOtherRecordsAtItsOffsets(t *testing.T) {
+	inScene(t, func(s scene) {
+		p, older := s.copyARecordOfANewTopic()
+		s.restoreAndStart(older)
+
+		again := &partitionLog{topic: p.topic}
+		for again.end < p.end {
+			s.write(again, nil)
+		}
+		s.writable(p.key()).upload()
+		promoted := s.promoteANewCopy()
+
+		// A segment that cannot be read for now does not hide that.
+		source := faulty.New(promoted, 1)
+		source.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpGet && format.LayoutOf(op.Key).Folder == format.KindSegment.Folder() {
+				return faulty.ErrAway
+			}
+			return nil
+		})
+		before := s.to.Keys()
+		if s.expect(s.round(restore.CopyOptions{From: source}), nil, "the source"); !slices.Equal(s.to.Keys(), before) {
+			s.failf("the copy has changed before the comparison")
+		}
+
+		s.expect(s.round(restore.CopyOptions{From: promoted}), restore.ErrCopyRefused, "histories differ")
+	})
+}
+
+func TestACopyFollowsAPromotedDescendantThatHasDeletedItsLastRecords(t *testing.T) {
+	for _, withTopic := range []bool{false, true} {
+		t.Run(fmt.Sprint("with their topic=", withTopic), func(t *testing.T) {
+			inScene(t, func(s scene) {
+				p, _ := s.copyARecordOfANewTopic()
+				s.restoreAndStart(s.bucket.Store)
+
+				if withTopic {
+					_, _, err := metadata.DeleteTopic(s.ctx, s.broker.etcd, p.topic.name, p.topic.id)
+					s.must(err)
+					s.reconcile()
+				} else {
+					s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: p.end})
+				}
+				s.must(s.round(restore.CopyOptions{From: s.promoteANewCopy()}))
 			})
 		})
 	}
