@@ -25,6 +25,15 @@ type revival struct {
 	firstAborted map[format.PartitionRef]int64
 	// displaced have left the shard since its state, as later segments show in which they are back.
 	displaced []*part
+	// finished is as of the state's own segments. The revival itself forgets producers, and ends their transactions.
+	finished []finishedTransaction
+}
+
+// finishedTransaction is a producer's last one in a partition that has ended before the tail.
+type finishedTransaction struct {
+	in       *part
+	producer int64
+	number   uint64
 }
 
 // copyOf is a partition as one shard has it.

@@ -78,6 +78,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
 	a.revival = revival{late: a.parts.nextRef, ownTerm: cmp.Or(at.OwnTerm, at.Term), abandoned: map[format.PartitionRef][]endedTransaction{}}
+	a.revival.finished = a.finishedInStore()
 	if err := a.createLater(later); err != nil {
 		return nil, err
 	}
@@ -162,6 +163,31 @@ func (a *applied) openInStore() map[format.PartitionRef][]format.OpenTransaction
 		}
 	}
 	return open
+}
+
+// finishedInStore takes the number before a producer's last one if that transaction is open, or has ended in the tail.
+func (a *applied) finishedInStore() (list []finishedTransaction) {
+	for _, p := range a.parts.where(func(p *part) bool { return p.state.producers.count > 0 }) {
+		st, endedInTail := p.state, map[int64]bool{}
+		if st.transactions != nil {
+			for _, e := range st.transactions.ended {
+				endedInTail[e.producer] = e.marker >= st.tieredEnd
+			}
+		}
+
+		for i := range st.producers.count {
+			pr := st.producers.at(i)
+			number := pr.number
+			if number > 0 && (endedInTail[pr.id] || st.transactions.has(pr.id)) {
+				number--
+			}
+
+			if number > 0 {
+				list = append(list, finishedTransaction{p, pr.id, number})
+			}
+		}
+	}
+	return list
 }
 
 // continuing returns those parts of a segment that continue their partitions' logs, and adds the
@@ -505,27 +531,11 @@ func (s Stored) MissesMoveFrom(source Stored) bool {
 // have told of, and returns them.
 func (s Stored) Disown(unwanted func(Key) bool) []Bounds { return s.a.disown(unwanted) }
 
-// EachFinished calls fn for each producer of each partition of a revived state, with the number of its
-// last transaction there. If a revival has aborted one of them, that is the number before. trimmed: the log start has moved.
+// EachFinished calls fn for each producer of each partition of a revived state, with the number of its last
+// transaction that had ended there before the snapshot's tail. trimmed: the log start has moved.
 func (s Stored) EachFinished(fn func(k Key, trimmed bool, producer int64, number uint64)) {
-	for _, p := range s.a.parts.where(func(*part) bool { return true }) {
-		st, aborted := p.state, map[int64]bool{}
-		if st.transactions != nil {
-			for _, e := range st.transactions.abandoned {
-				aborted[e.producer] = true
-			}
-		}
-		for i := range st.producers.count {
-			pr := st.producers.at(i)
-			number := pr.number
-			if number > 0 && aborted[pr.id] {
-				number--
-			}
-
-			if number > 0 {
-				fn(st.key, st.logStart > 0, pr.id, number)
-			}
-		}
+	for _, f := range s.a.revival.finished {
+		fn(f.in.state.key, f.in.state.logStart > 0, f.producer, f.number)
 	}
 }
 

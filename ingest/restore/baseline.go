@@ -251,7 +251,7 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 	if err := then.read(ctx, w.o, w.p, since); err != nil {
 		return err
 	}
-	marked, finished := map[name][]partition.Key{}, w.p.finished(gone, h.ends)
+	marked, finished := map[name][]partition.Key{}, w.p.finished(gone)
 	for _, e := range h.ends {
 		if n := (name{e.ProducerID, e.Number}); short[n] > 0 {
 			marked[n] = append(marked[n], e.key)
@@ -388,33 +388,15 @@ func (w *rewinding) warn(ctx context.Context, base *baseline) error {
 
 // finished is, by producer, its last transaction in each partition whose markers may be unseen and
 // not lost: in any if segments are gone, else in those whose log start has moved.
-func (p *Plan) finished(gone bool, ends []end) map[int64]map[partition.Key]uint64 {
+func (p *Plan) finished(gone bool) map[int64]map[partition.Key]uint64 {
 	last := map[int64]map[partition.Key]uint64{}
-	note := func(producer int64, k partition.Key, number uint64) {
-		if last[producer] == nil {
-			last[producer] = map[partition.Key]uint64{}
-		}
-		last[producer][k] = max(last[producer][k], number)
-	}
-
-	// A partition that has lost its newest records has forgotten their producers. It still has all that lies before a marker which returns.
-	for _, e := range ends {
-		if gone && e.stored {
-			note(e.ProducerID, e.key, e.Number)
-		}
-	}
-
 	for _, s := range p.Shards {
-		lost := map[partition.Key]bool{}
-		for _, l := range s.Lost {
-			lost[l.Key] = true
-		}
 		partition.StoredOf(s.State).EachFinished(func(k partition.Key, trimmed bool, producer int64, number uint64) {
-			if lost[k] { // The last one may be among what is lost.
-				number--
+			if last[producer] == nil {
+				last[producer] = map[partition.Key]uint64{}
 			}
 			if gone || trimmed {
-				note(producer, k, number)
+				last[producer][k] = max(last[producer][k], number)
 			}
 		})
 	}

@@ -549,8 +549,20 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 			j.checkpoint()
 			return time.Time{}
 		}, [2]int{10, 10}},
-		"one was merged away, and the producer's newest batches are lost": {func(j *jobs, segments []string) time.Time {
-			j.lose(segments[8])
+		"the last one was merged away, and the next opens after the snapshot": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[9])
+			j.open(11, 1)
+			j.seal(2)
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"the last one was merged away, and another client's record is lost": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[9])
+			j.add(2, partition.Key{Topic: j.topic.ID, Partition: 1}, 1)
+			j.checkpoint()
+			return time.Time{}
+		}, [2]int{10, 10}},
+		"the last one was merged away, and the producer's newest batches are lost": {func(j *jobs, segments []string) time.Time {
+			j.lose(segments[9])
 			j.open(11, 6)
 			j.checkpoint()
 			return time.Time{}
