@@ -262,7 +262,7 @@ func TestACopyDoesNotFollowThePromotionOfABucketThatWasPutBackAndRestored(t *tes
 	for _, putBack := range []bool{false, true} {
 		t.Run(fmt.Sprint("put back=", putBack), func(t *testing.T) {
 			inScene(t, func(s scene) {
-				s.createWith("kept", topicConfigs[0])
+				s.createWith("kept", map[string]string{"cleanup.policy": "compact"})
 				s.checkpoint()
 
 				restored := s.bucket.Store

@@ -176,8 +176,7 @@ func (l *lastRecords) lacksAny(ctx context.Context, records []lastRecord) (bool,
 			return false, err
 		}
 
-		isCompacted := strings.Contains(v.Config["cleanup.policy"], "compact")
-		mustHave := v.Manifest != nil && !isCompacted && copied.offset >= max(v.LogStart, v.CleanedTo)
+		mustHave := v.Manifest != nil && copied.offset >= max(v.LogStart, v.CleanedTo)
 		if found.Contradicts(copied.fingerprint) || mustHave && found == NoRecord && copied.fingerprint != NoRecord {
 			return true, nil
 		}
