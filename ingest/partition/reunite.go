@@ -197,9 +197,7 @@ func (c copyOf) succeed(former copyOf) {
 	st.logStart, st.loans, st.cold = was.logStart, former.in.loansOf(former.part), was.cold
 	st.cold.bytes += own
 	st.epochBase = stepped(was.epochBase, max(int64(former.in.revival.ownTerm)-int64(c.in.revival.ownTerm), 0)+EpochMargin)
-	for _, e := range former.in.revival.abandoned[was.ref] {
-		c.in.abort(c.part, e.producer, e.first, e.marker)
-	}
+	c.in.abort(c.part, former.in.revival.abandoned[was.ref]...)
 }
 
 // noteMove has the state written in the version that holds moves, which holds transactions too.

@@ -302,7 +302,7 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 		p.forgetEnded(a.parts.gen, 0)
 	}
 	for _, o := range open {
-		a.abort(p, o.ProducerID, o.FirstOffset, p.state.tieredEnd-1)
+		a.abort(p, abandonedTransaction(o.ProducerID, o.FirstOffset, p.state.tieredEnd-1))
 		a.revival.noteAborted(p.state.ref, o.FirstOffset)
 	}
 }
@@ -310,19 +310,34 @@ func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 // Abort has a transaction of a former life count as aborted that was committed there, from
 // its first offset to its marker, in a state that was revived.
 func (s *Set) Abort(ref format.PartitionRef, producer, first, marker int64) {
-	if p := s.applied.parts.byRef[ref]; p != nil {
-		s.applied.abort(p, producer, first, marker)
-		s.applied.revival.noteAborted(ref, first)
-	}
+	StoredOf(s).AbortAll(ref, []format.AbortedTransaction{{ProducerID: producer, FirstOffset: first, LastOffset: marker}})
 }
 
-func (a *applied) abort(p *part, producer, first, last int64) {
-	if first >= p.state.tieredEnd || last < p.state.logStart {
-		return // nothing of it is left
+// AbortAll is Set.Abort for many transactions. Each call copies and sorts all that the partition has.
+func (s Stored) AbortAll(ref format.PartitionRef, transactions []format.AbortedTransaction) {
+	p := s.a.parts.byRef[ref]
+	if p == nil {
+		return
 	}
+
+	list := make([]endedTransaction, len(transactions))
+	for i, t := range transactions {
+		list[i] = abandonedTransaction(t.ProducerID, t.FirstOffset, t.LastOffset)
+		s.a.revival.noteAborted(ref, t.FirstOffset)
+	}
+	s.a.abort(p, list...)
+}
+
+// abort adds abandoned transactions to a partition, as far as anything of them is left.
+func (a *applied) abort(p *part, list ...endedTransaction) {
+	list = slices.DeleteFunc(slices.Clone(list), func(e endedTransaction) bool { return e.first >= p.state.tieredEnd || e.marker < p.state.logStart })
+	if len(list) == 0 {
+		return
+	}
+
 	a.transactional = true
 	t := p.ownTransactions(a.parts.gen)
-	t.abandoned = append(slices.Clone(t.abandoned), abandonedTransaction(producer, first, last))
+	t.abandoned = slices.Concat(t.abandoned, list)
 	slices.SortStableFunc(t.abandoned, func(x, y endedTransaction) int { return cmp.Compare(x.marker, y.marker) })
 }
 

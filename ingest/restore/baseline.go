@@ -266,7 +266,7 @@ func (w *rewinding) doubt(ctx context.Context, base *baseline) error {
 		}
 		switch {
 		case n.number <= then.ended[n.producer]:
-		case lacking > 0 && (gone || !deleted):
+		case lacking > 0 && !deleted:
 			h.giveUp(n)
 		default:
 			excused = append(excused, n)

@@ -567,6 +567,18 @@ func TestTransactionsLongBeforeTheCheckpoint(t *testing.T) {
 			j.checkpoint()
 			return time.Time{}
 		}, [2]int{10, 10}},
+		"a marker was merged away, and its topic deleted": {func(j *jobs, _ []string) time.Time {
+			brief := j.former.topic("brief", 3)
+			k := partition.Key{Topic: brief.ID, Partition: 1}
+			j.commitIn(1, partition.Key{Topic: j.topic.ID}, 11)
+			j.commitIn(2, k, 11)
+			j.seal(1)
+			j.lose(j.upload(2, true, false))
+			j.checkpoint()
+			j.remove(brief)
+			j.checkpoint()
+			return time.Time{}
+		}, [2]int{11, 10}},
 		"a shard dies that seemed idle": {func(j *jobs, _ []string) time.Time {
 			idle(j)
 			j.both(11)

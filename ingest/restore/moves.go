@@ -66,15 +66,25 @@ func (p *Plan) deletion(l partition.Lent) *metadata.Topic {
 	return t
 }
 
-// abort has a transaction count as aborted in a partition, wherever that has moved since.
-func (p *Plan) abort(e *end) {
-	key := e.key
-	if first, ok := p.undone[key]; !ok || e.FirstOffset < first {
-		p.undone[key] = e.FirstOffset
+// abort has the transactions that do not return count as aborted in their partitions, wherever those have moved since.
+func (p *Plan) abort(h *halves) {
+	aborted := map[partition.Key][]format.AbortedTransaction{}
+	for _, e := range h.ends {
+		if !e.stored || h.returns(name{e.ProducerID, e.Number}) {
+			continue
+		}
+
+		aborted[e.key] = append(aborted[e.key], format.AbortedTransaction{ProducerID: e.ProducerID, FirstOffset: e.FirstOffset, LastOffset: e.LastOffset})
+		if first, ok := p.undone[e.key]; !ok || e.FirstOffset < first {
+			p.undone[e.key] = e.FirstOffset
+		}
 	}
-	for _, s := range p.Shards {
-		if v, ok := s.State.View(key); ok {
-			s.State.Abort(v.Ref, e.ProducerID, e.FirstOffset, e.LastOffset)
+
+	for key, transactions := range aborted {
+		for _, s := range p.Shards {
+			if v, ok := s.State.View(key); ok {
+				partition.StoredOf(s.State).AbortAll(v.Ref, transactions)
+			}
 		}
 	}
 }

@@ -191,11 +191,7 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 	}
 	w.warnOfSilentShards()
 	h := w.h
-	for _, e := range h.ends {
-		if e.stored && !h.returns(name{e.ProducerID, e.Number}) {
-			p.abort(&e)
-		}
-	}
+	p.abort(h)
 	if len(h.from) > 0 {
 		o.Say("%d producers were in transactions of which the store has a part only: these count as aborted", len(h.from))
 	}
