@@ -500,13 +500,16 @@ type Held struct {
 	Loans            []format.Loan
 	// Departed: it has moved away, and the shard only lends its records.
 	Departed bool
+	// Late tells that only the later segments of a revival have told of it.
+	Late bool
 }
 
 // Held lists all of them, in the order in which they came to the shard.
 func (s Stored) Held() (list []Held) {
 	for _, p := range s.a.parts.where(func(*part) bool { return true }) {
 		st := p.state
-		list = append(list, Held{st.key, p.topic.cur.name, st.ref, st.logStart, st.logEnd, st.loans, st.standing == departed})
+		late := copyOf{p, s.a}.late()
+		list = append(list, Held{st.key, p.topic.cur.name, st.ref, st.logStart, st.logEnd, st.loans, st.standing == departed, late})
 	}
 	return list
 }

@@ -153,7 +153,12 @@ func (s *Shard) copiedLater(ctx context.Context, store object.Store, point *Copy
 }
 
 // knownEnds is how far the bucket has had each partition, in any shard.
-func (p *moment) knownEnds() map[partition.Key]extent {
+//
+// For a past moment that lacks nothing, a partition does not count where it has moved in after the snapshot. The shard
+// that it came from ends with its own snapshot, and the records between the two are only later than the moment.
+func (p *moment) knownEnds(o *Options) map[partition.Key]extent {
+	isWholePast := !o.To.IsZero() && !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.broken != "" || s.ago > 0 })
+
 	known := map[partition.Key]extent{}
 	for _, s := range p.Shards {
 		last := map[partition.Key]partition.Held{} // an earlier stay may have what was written after the moment
@@ -161,7 +166,9 @@ func (p *moment) knownEnds() map[partition.Key]extent {
 			last[h.Key] = h
 		}
 		for k, h := range last {
-			known[k] = extent{topic: h.Topic, end: max(known[k].end, h.LogEnd)}
+			if !h.Late || !isWholePast {
+				known[k] = extent{topic: h.Topic, end: max(known[k].end, h.LogEnd)}
+			}
 		}
 		for k, x := range s.uploaded {
 			known[k] = extent{topic: x.topic, end: max(known[k].end, x.end)}

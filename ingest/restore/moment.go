@@ -233,7 +233,7 @@ func (p *moment) assemble(ctx context.Context, o *Options) error {
 		return err
 	}
 
-	known := p.knownEnds()
+	known := p.knownEnds(o)
 	partition.Reunite(p.states())
 	if err := p.arrange(ctx, o); err != nil {
 		return err

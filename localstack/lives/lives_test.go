@@ -43,10 +43,11 @@ func TestDeletedTopicsOutlastTwoRecoveries(t *testing.T) {
 }
 
 // In 16037 a restore to a time lacks a segment that was uploaded after a recovery without a loss.
+// In 910160 a partition moves just after the time that is restored.
 // The others need what the model knows of revived topics, namesakes and moving slots.
 func TestLivesThatOnceFailed(t *testing.T) {
 	pages := startPagedServer(t)
-	for _, seed := range []uint64{16015, 16037, 20183, 20415, 20454} {
+	for _, seed := range []uint64{16015, 16037, 20183, 20415, 20454, 910160} {
 		synctest.Test(t, func(t *testing.T) { live(t, seed, pages) })
 	}
 }
