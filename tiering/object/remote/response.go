@@ -102,8 +102,8 @@ func isForeignSuccess(r *http.Request, resp *http.Response) bool {
 	return !bytes.HasPrefix(text, []byte("<")) && (len(text) > 0 || len(beginning) < errorBytes)
 }
 
-// results is how the roots of S3's XML begin, in the response to a deletion or a step of an upload.
-var results = regexp.MustCompile(`^(Delete|Initiate|Create|Complete|Error)`)
+// results are the roots of the XML with which stores respond to a deletion, or to a step of an upload.
+var results = regexp.MustCompile(`^((Delete|Initiate|Create|Complete).*(Result|Response|Output)|Error)$`)
 
 // isForeignResult tells a notice that answers a write. It may have an ETag, or begin like XML. The
 // libraries would find no failure in it, and count the objects as stored or deleted.
@@ -124,6 +124,8 @@ func isForeignResult(r *http.Request, resp *http.Response) bool {
 		return !results.MatchString(root)
 	case len(beginning) == 0:
 		return r.Method == http.MethodPost
+	case len(beginning) < errorBytes:
+		return true
 	}
 
 	// A store that takes long to complete an upload sends white space first.

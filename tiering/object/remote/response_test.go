@@ -106,7 +106,8 @@ func TestANoticeIsNoResultOfAWrite(t *testing.T) {
 		{http.MethodPost, "/bucket?delete"}, {http.MethodPost, "/bucket/key?uploads"}, {http.MethodPost, "/bucket/key?uploadId=1"},
 		{http.MethodDelete, "/bucket/key"}, {http.MethodPut, "/bucket/key"},
 	} {
-		notices := []string{`{"status":"maintenance"}`, "<html><body>Back soon</body></html>", `<?xml version="1.0"?><status>down</status>`, "Back soon"}
+		notices := []string{`{"status":"maintenance"}`, "<html><body>Back soon</body></html>", `<?xml version="1.0"?><status>down</status>`, "Back soon",
+			"<ErrorPage/>", xml.Header, "\n"}
 		if request[0] == http.MethodPost {
 			notices = append(notices, "")
 		}
