@@ -88,7 +88,7 @@ func (s *survey) lag() (sum int64) {
 	return sum
 }
 
-// noteStalled makes trouble of the copies that are behind after a round that brought nothing.
+// noteStalled makes trouble of the copies that are behind after a round that brought none of them anything.
 // The offsets are not covered by a gap: a source that throttles, or waits for its object
 // store, answers just as one that has no batch there.
 func (s *survey) noteStalled() {
@@ -148,11 +148,6 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 	return r
 }
 
-// catchesUp tells that a copy has grown, and has more to come. What producers write meanwhile would keep a run going for ever.
-func (r *round) catchesUp() bool {
-	return slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.grew && p.lag() > 0 })
-}
-
 func (m *mirror) status(r *round) string {
 	line := fmt.Sprintf("%s, %s: %v", count(len(r.mirrors), "topic"), count(len(r.groups), "group"), m.trend)
 	if len(r.first()) > 0 {
@@ -165,6 +160,7 @@ func (m *mirror) status(r *round) string {
 // any topic can be copied; else it ends with trouble that lasts.
 func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool) (*round, error) {
 	well, troubled := time.Now(), false
+	owed := backlog{}
 	for {
 		before := m.meter.total()
 		r := m.round(ctx, follow)
@@ -175,14 +171,15 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 			return r, nil
 		}
 		moving := m.meter.total() > before
-		if !moving && len(r.first()) == 0 {
+		shrinks, remains := owed.update(r.pairs)
+		if (!moving || !follow && remains && !shrinks) && len(r.first()) == 0 {
 			r.noteStalled()
 		}
 		trouble := r.first()
 		switch {
 		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
 			return nil, errors.Join(trouble...)
-		case len(trouble) == 0 || moving && r.catchesUp():
+		case len(trouble) == 0 || moving && shrinks:
 			well = time.Now()
 		case !follow && troubled && time.Since(well) > m.patience: // One round can take longer than that.
 			return nil, errors.Join(trouble...)
