@@ -159,6 +159,14 @@ func (s *Shard) copiedLater(ctx context.Context, store object.Store, point *Copy
 func (p *moment) knownEnds(o *Options) map[partition.Key]extent {
 	isWholePast := !o.To.IsZero() && !slices.ContainsFunc(p.Shards, func(s *Shard) bool { return s.broken != "" || s.ago > 0 })
 
+	// What a snapshot knows of was written before the moment. A later stay proves that it was uploaded.
+	lacksRecords := map[partition.Key]bool{}
+	for _, s := range p.Shards {
+		for _, l := range s.Lost {
+			lacksRecords[l.Key] = true
+		}
+	}
+
 	known := map[partition.Key]extent{}
 	for _, s := range p.Shards {
 		last := map[partition.Key]partition.Held{} // an earlier stay may have what was written after the moment
@@ -166,7 +174,7 @@ func (p *moment) knownEnds(o *Options) map[partition.Key]extent {
 			last[h.Key] = h
 		}
 		for k, h := range last {
-			if !h.Late || !isWholePast {
+			if !h.Late || !isWholePast || lacksRecords[k] {
 				known[k] = extent{topic: h.Topic, end: max(known[k].end, h.LogEnd)}
 			}
 		}

@@ -460,6 +460,35 @@ func TestLostSegmentOfAPastMoment(t *testing.T) {
 	})
 }
 
+// No later checkpoint tells that the tail of the moment was uploaded. The records behind a move do.
+func TestLostSegmentOfAPastMomentBeforeAMoveBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		topic, other := f.topic("t", 1), f.topic("u", 2)
+		k := partition.Key{Topic: topic.ID}
+
+		f.write(topic, 0, 100)
+		f.upload(1, true, false)
+		f.upload(2, true, false)
+		f.move(topic, 1, 2)
+		f.checkpoint()
+
+		f.add(2, k, 10)
+		f.add(1, partition.Key{Topic: other.ID}, 1)
+		at := f.checkpoint()
+
+		tail := f.upload(2, true, false)
+		f.move(topic, 2, 1)
+		f.add(1, k, 5)
+		f.upload(1, true, false)
+		f.lose(tail)
+
+		if p := looked(t, f.store, at); len(gapsOf(p, "t", 0)) != 1 {
+			t.Errorf("expected a gap in t/0, found %v", p.Gaps)
+		}
+	})
+}
+
 func TestBucketWithoutItsMarker(t *testing.T) {
 	f := newFormer(t)
 	kept := f.topic("kept", 1)
