@@ -88,7 +88,7 @@ func (s *survey) lag() (sum int64) {
 	return sum
 }
 
-// noteStalled makes trouble of the copies that are behind after a round that brought none of them anything.
+// noteStalled makes trouble of the copies that are behind after a round that brought nothing.
 // The offsets are not covered by a gap: a source that throttles, or waits for its object
 // store, answers just as one that has no batch there.
 func (s *survey) noteStalled() {
@@ -171,15 +171,15 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 			return r, nil
 		}
 		moving := m.meter.total() > before
-		shrinks, remains := owed.update(r.pairs)
-		if (!moving || !follow && remains && !shrinks) && len(r.first()) == 0 {
+		catchingUp := owed.update(r.pairs)
+		if !moving && len(r.first()) == 0 {
 			r.noteStalled()
 		}
 		trouble := r.first()
 		switch {
 		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
 			return nil, errors.Join(trouble...)
-		case len(trouble) == 0 || moving && shrinks:
+		case len(trouble) == 0 || moving && catchingUp:
 			well = time.Now()
 		case !follow && troubled && time.Since(well) > m.patience: // One round can take longer than that.
 			return nil, errors.Join(trouble...)

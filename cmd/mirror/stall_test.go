@@ -103,56 +103,21 @@ func TestOnceEndsWithLastingTroubleAlthoughProducersWrite(t *testing.T) {
 	}
 }
 
-// Partition 0 ends at 5, and has no batch to send. Partition 1 gets a record in each round.
-func TestOnceEndsWithAStalledPartitionBesideABusyOne(t *testing.T) {
-	t.Parallel()
-	var written atomic.Int64
-	source := faked(t, "source", kmsg.ListOffsets, func(req kmsg.Request) kmsg.Response {
-		topic := kmsg.ListOffsetsResponseTopic{Topic: "t"}
-		for _, asked := range req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions {
-			p := kmsg.ListOffsetsResponseTopicPartition{Partition: asked.Partition}
-			if asked.Timestamp == -1 {
-				p.Offset = []int64{5, written.Load()}[asked.Partition]
-			}
-			topic.Partitions = append(topic.Partitions, p)
-		}
-		return &kmsg.ListOffsetsResponse{Topics: []kmsg.ListOffsetsResponseTopic{topic}}
-	})
-	_, err := source.CreatePartitions(t.Context(), 1, "t")
-	must(t, err)
-
-	producer, err := kgo.NewClient(append(source.raw.Opts(), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	must(t, err)
-	defer producer.Close()
-
-	m := newTestMirror(t, source, startBroker(t), "t", ".*")
-	m.patience = 0
-
-	const most = 10
-	_, err = m.run(t.Context(), false, func(*round) bool {
-		must(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: 1}).FirstErr())
-		return written.Add(1) == most
-	})
-	if err == nil || !strings.Contains(err.Error(), "t/0: the source sends nothing") {
-		t.Errorf("expected it to name the stalled partition, found %v after %d rounds", err, written.Load())
-	}
-}
-
-func TestEachPartitionThatCatchesUpIsProgress(t *testing.T) {
+// A partition can wait for its turn for many rounds, as with --max-rate.
+func TestTheBacklogIsLeftUntilEachCopyHasReachedItsFirstEnd(t *testing.T) {
 	owed := backlog{}
 	for i, round := range []struct {
-		copied           [2]int64
-		grown            int
-		shrinks, remains bool
-	}{{[2]int64{5, 0}, 0, true, true}, {[2]int64{6, 0}, 0, false, true}, {[2]int64{6, 5}, 1, true, false}} {
+		copied  [2]int64
+		wasLeft bool
+	}{{[2]int64{5, 0}, true}, {[2]int64{6, 0}, true}, {[2]int64{6, 5}, true}, {[2]int64{6, 5}, false}} {
 		var pairs []*pair
 		for n, end := range round.copied {
 			from := log{partition: int32(n), end: int64(5 + i)}
-			pairs = append(pairs, &pair{from: from, to: log{partition: int32(n), end: end}, grew: n == round.grown})
+			pairs = append(pairs, &pair{from: from, to: log{partition: int32(n), end: end}})
 		}
 
-		if shrinks, remains := owed.update(pairs); shrinks != round.shrinks || remains != round.remains {
-			t.Errorf("round %d: expected %t and %t, found %t and %t", i, round.shrinks, round.remains, shrinks, remains)
+		if found := owed.update(pairs); found != round.wasLeft {
+			t.Errorf("round %d: expected %t, found %t", i, round.wasLeft, found)
 		}
 	}
 }
