@@ -82,6 +82,9 @@ func Serve(ctx context.Context, addr string) error {
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	// All results here have one XML root. Without a request id, a broker would take them for a proxy's notice.
+	w.Header().Set("X-Amz-Request-Id", "discard")
+
 	response, err := s.handle(w, r)
 	if err != nil {
 		f := &failure{Code: "InvalidRequest", status: http.StatusBadRequest}
