@@ -31,10 +31,8 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		found = "a listing without a body"
 	case r.URL.Query().Has("list-type") && isOtherXML(peek(resp, errorBytes)):
 		found = "XML that is no listing"
-	case isForeignResult(r, resp):
-		found = "success with neither the headers nor a result of S3, as a proxy's notice has it"
 	case isForeignSuccess(r, resp):
-		found = "HTTP 200 with neither the headers nor the XML of S3, as a proxy gives it that has no route to the store"
+		found = fmt.Sprintf("HTTP %d with neither the headers nor the XML of S3, as a proxy gives it that has no route to the store", status)
 	case r.Method == http.MethodPut && resp.Header.Get("ETag") != "":
 		c.tagged.Store(true)
 		return nil
@@ -86,30 +84,20 @@ func isUpload(r *http.Request) bool {
 	return r.Method == http.MethodPut && r.Header.Get("X-Amz-Content-Sha256") == "UNSIGNED-PAYLOAD"
 }
 
-// isForeignSuccess tells a 200 that has nothing of a store. Caddy responds so to every request for a site that it
-// does not know. That would pass for an empty object, a stored upload or a deletion.
-func isForeignSuccess(r *http.Request, resp *http.Response) bool {
-	if resp.StatusCode != http.StatusOK || !isAboutObjects(r) || r.Method == http.MethodPut && !isUpload(r) {
-		return false
-	}
-	if hasAnyHeader(resp, storeHeaders...) || hasAnyHeader(resp, "ETag", "Last-Modified") {
-		return false
-	}
-
-	// A store that takes long to complete an upload sends white space first.
-	beginning := peek(resp, errorBytes)
-	text := bytes.TrimLeft(beginning, "\ufeff \t\r\n")
-	return !bytes.HasPrefix(text, []byte("<")) && (len(text) > 0 || len(beginning) < errorBytes)
-}
-
 // results are the roots of the XML with which stores respond to a deletion, or to a step of an upload.
 var results = regexp.MustCompile(`^((Delete|Initiate|Create|Complete).*(Result|Response|Output)|Error)$`)
 
-// isForeignResult tells a notice that answers a write. It may have an ETag, or begin like XML. The
-// libraries would find no failure in it, and count the objects as stored or deleted.
-func isForeignResult(r *http.Request, resp *http.Response) bool {
-	writes := r.Method == http.MethodPost || r.Method == http.MethodDelete || isUpload(r)
-	if !writes || !isAboutObjects(r) || hasAnyHeader(resp, storeHeaders...) {
+// isForeignSuccess tells a 2xx that has nothing of a store. Caddy responds so to every request for a site that it
+// does not know. That would pass for an empty object, a stored upload or a deletion.
+// A notice that answers a write may have an ETag, or begin like XML.
+func isForeignSuccess(r *http.Request, resp *http.Response) bool {
+	if !isAboutObjects(r) || r.Method == http.MethodPut && !isUpload(r) || hasAnyHeader(resp, storeHeaders...) {
+		return false
+	}
+
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	bare := resp.StatusCode == http.StatusOK && !hasAnyHeader(resp, "ETag", "Last-Modified")
+	if reads && !bare {
 		return false
 	}
 
@@ -117,20 +105,22 @@ func isForeignResult(r *http.Request, resp *http.Response) bool {
 	if resp.ContentLength != 0 {
 		beginning = peek(resp, errorBytes)
 	}
+	text := bytes.TrimLeft(beginning, "\ufeff \t\r\n")
+	isWhole := len(beginning) < errorBytes
 
-	root, found := rootOf(beginning)
 	switch {
-	case found:
-		return !results.MatchString(root)
 	case len(beginning) == 0:
-		return r.Method == http.MethodPost
-	case len(beginning) < errorBytes:
-		return true
+		return bare || r.Method == http.MethodPost
+	case len(text) == 0: // A store that takes long to complete an upload sends white space first.
+		return isWhole
+	case reads:
+		return !bytes.HasPrefix(text, []byte("<"))
 	}
 
-	// A store that takes long to complete an upload sends white space first.
-	text := bytes.TrimLeft(beginning, "\ufeff \t\r\n")
-	return len(text) > 0 && !bytes.HasPrefix(text, []byte("<?xml"))
+	if root, found := rootOf(beginning); found {
+		return !results.MatchString(root)
+	}
+	return isWhole || !bytes.HasPrefix(text, []byte("<?xml"))
 }
 
 // isOtherXML tells a document that does not begin as a listing. minio-go takes any for one. The library refuses what is no XML.
