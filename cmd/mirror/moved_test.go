@@ -84,3 +84,17 @@ func TestAnOffsetThatTheSourceHasCompactedIsNotDisplaced(t *testing.T) {
 		}
 	}
 }
+
+// Records that `restore --topic` has published again do not count as copied, so the copy seems empty.
+func TestOnlyAnEmptyCopyMayHaveBeenRestored(t *testing.T) {
+	records := serving(t, batchAt(0, 0, "a", "b"))
+
+	for end, mayBeRestored := range map[int64]bool{0: true, 1: false} {
+		p := &movedPair{from: log{topic: "t", end: 2}, to: log{topic: "t", end: end}}
+
+		err := p.check(t.Context(), records, records)
+		if !lasts(err) || strings.Contains(err.Error(), "restore --topic") != mayBeRestored {
+			t.Errorf("a copy that ends at %d: expected a refusal, and a hint = %v, found %v", end, mayBeRestored, err)
+		}
+	}
+}

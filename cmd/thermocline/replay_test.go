@@ -104,6 +104,9 @@ func restoreLarge(t *testing.T, bucket, b string) {
 	if !strings.Contains(said.String(), "only uploaded records return") {
 		t.Errorf("expected a warning that the last records may be missing, found %q", &said)
 	}
+	if !strings.Contains(said.String(), "Trim them again") {
+		t.Errorf("expected a warning that trimmed records may return, found %q", &said)
+	}
 	if got := mustCLI(t, "", "consume", "large", "-e", "-q", "-b", b); len(got) != size+1 {
 		t.Errorf("expected the record of %d bytes, found %d", size, len(got))
 	}

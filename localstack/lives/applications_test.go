@@ -124,3 +124,21 @@ func TestARestoreNamesEveryGroupWithALateCommit(t *testing.T) {
 		}
 	})
 }
+
+func TestARestoreNamesATopicThatIsNewerThanTheCheckpoint(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.checkpoint()
+		s.createWith("new", nil)
+
+		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+		s.write(p, nil)
+		s.writable(p.key()).upload()
+
+		said := &output{}
+		_, err := restore.Look(s.ctx, restore.Options{Store: s.bucket.Store, Say: said.say})
+		s.must(err)
+		if !said.has("topic new is not in the checkpoint") {
+			s.failf("expected the topic to be named, found %q", said.lines)
+		}
+	})
+}

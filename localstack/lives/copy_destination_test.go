@@ -99,6 +99,23 @@ func TestVerifyPointsToTheDrillWhileTheSourceIsAway(t *testing.T) {
 	})
 }
 
+// A marker that is still well formed leads every command to a folder that does not exist.
+func TestVerifyAdvisesHowToMendAMarkerWithAnotherClusterID(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		s.must(marker.Write(s.ctx, s.to.Store, format.Marker{Cluster: "another", ID: "store"}))
+
+		_, err := s.copier(restore.CopyOptions{}).Verify(s.ctx)
+		s.expect(err, object.ErrNotFound, format.MarkerKey+" may be damaged: delete that")
+
+		s.to.take(format.MarkerKey)
+		s.verify(s.bucket.Store, s.to.Store)
+		if !s.drillPasses(s.to.Store) {
+			s.failf("expected a whole copy")
+		}
+	})
+}
+
 func TestVerifyRefusesAStoreThatTheClusterHasLeft(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))
