@@ -68,6 +68,9 @@ type read struct {
 	aborted []kmsg.FetchResponseTopicPartitionAbortedTransaction
 	hw      int64
 	err     error
+
+	// received is the size of the records in the response, with a last batch that is cut off.
+	received int
 }
 
 var (
@@ -175,7 +178,7 @@ func (r *read) take(p *kmsg.FetchResponseTopicPartition) error {
 	case p.DivergingEpoch.EndOffset >= 0:
 		return errDiverged
 	}
-	r.hw = p.HighWatermark
+	r.hw, r.received = p.HighWatermark, len(p.RecordBatches)
 	for rest, next := p.RecordBatches, int64(0); ; {
 		b, after, err := batch.Next(rest)
 		switch {

@@ -105,7 +105,7 @@ func Command() *cobra.Command {
 	f.Var(exclusion{o.Groups.except}, "exclude-groups", "but not these groups, such as those that have moved; may be repeated")
 	f.BoolVar(&o.ACLs, "acls", true, "copy ACLs")
 	f.BoolVar(&o.Quotas.on, "quotas", true, "copy client quotas; if this flag is given, missing rights are an error, and so is another value here for --verify")
-	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most (default: no limit)")
+	f.Float64Var(&o.megabytes, "max-rate", 0, "megabytes a second that are read from the source at most, to copy or compare records; the checks of retention can read more (default: no limit)")
 	f.BoolVar(&o.once, "once", false, "copy what is there now, and end")
 	f.BoolVar(&o.verify, "verify", false, "compare records, settings, offsets, ACLs and quotas; change nothing")
 	f.BoolVar(&o.cutOver, "cut-over", false, "copy the rest, and open the topics to producers here; this cannot be undone")

@@ -102,12 +102,12 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 	for {
 		l.turns <- struct{}{}
 		most := l.most
-		bytes := l.step(ctx)
+		received, bytes := l.step(ctx)
 		<-l.turns
 		if !follow {
 			l.pairs = slices.DeleteFunc(l.pairs, func(p *pair) bool { return p.to.end >= p.from.end })
 		}
-		wait := l.meter.copied(bytes)
+		wait := l.meter.copied(received, bytes)
 		if bytes == 0 && len(l.pairs) > 0 {
 			wait = idle
 		}
@@ -117,11 +117,11 @@ func (l *lane) run(ctx context.Context, until time.Time, follow bool) {
 	}
 }
 
-// step copies what one fetch brings, and returns its bytes.
-func (l *lane) step(ctx context.Context) (bytes int) {
+// step copies what one fetch brings. It returns the bytes that it has received, and those that it has copied.
+func (l *lane) step(ctx context.Context) (received, bytes int) {
 	pairs := l.findLasts(ctx)
 	if l.pairs = nil; len(pairs) == 0 {
-		return 0
+		return 0, 0
 	}
 	reads := make([]*read, len(pairs))
 	for i, p := range pairs {
@@ -133,6 +133,8 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 	room := l.most
 	for i, p := range pairs {
 		l.fetchWithoutEpoch(ctx, p, reads[i])
+		received += reads[i].received
+
 		toAbort, err := l.findForgotten(ctx, p, reads[i])
 		if l.troubles.add(err, "%v in the source", p) {
 			p.last = lastBatch{} // The source may come back with another log.
@@ -178,7 +180,7 @@ func (l *lane) step(ctx context.Context) (bytes int) {
 			bytes += len(writes[i].records)
 		}
 	}
-	return bytes
+	return received, bytes
 }
 
 // ifMalformed says what to do about a batch that is refused although its checksum was right. Kafka stores some that break its format.

@@ -76,10 +76,17 @@ type round struct {
 	grown bool
 	// whole: the target has all that the survey found in the source.
 	whole bool
+	// catchingUp tells that the round began before the target had all that the run first found.
+	catchingUp bool
 }
 
 // done tells that every chosen topic has been cut over.
 func (r *round) done() bool { return r.whole && len(r.mirrors) == 0 }
+
+// hasFirstBacklog tells that the target has all that the run first found. If producers are faster than the mirror, no round is whole.
+func (r *round) hasFirstBacklog() bool {
+	return r.whole || !r.catchingUp && !r.grown && len(r.first()) == 0
+}
 
 func (s *survey) lag() (sum int64) {
 	for _, p := range s.pairs {
@@ -167,11 +174,11 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
+		r.catchingUp = owed.update(r.pairs)
 		if enough(r) {
 			return r, nil
 		}
 		moving := m.meter.total() > before
-		catchingUp := owed.update(r.pairs)
 		if !moving && len(r.first()) == 0 {
 			r.noteStalled()
 		}
@@ -179,7 +186,7 @@ func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool)
 		switch {
 		case len(trouble) > 0 && lasts(trouble[0]) && (!follow || len(r.mirrors) == 0 && !r.grown):
 			return nil, errors.Join(trouble...)
-		case len(trouble) == 0 || moving && catchingUp:
+		case len(trouble) == 0 || moving && r.catchingUp:
 			well = time.Now()
 		case !follow && troubled && time.Since(well) > m.patience: // One round can take longer than that.
 			return nil, errors.Join(trouble...)
@@ -215,7 +222,7 @@ func (m *mirror) follow(ctx context.Context) error {
 
 // catchUp mirrors what the source has now.
 func (m *mirror) catchUp(ctx context.Context) error {
-	r, err := m.run(ctx, false, func(r *round) bool { return r.whole })
+	r, err := m.run(ctx, false, (*round).hasFirstBacklog)
 	switch {
 	case err != nil:
 	case r.done():

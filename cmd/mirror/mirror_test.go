@@ -119,10 +119,23 @@ func TestShareGroupsThatStayBehindAreNamed(t *testing.T) {
 
 func TestComparedBytesDoNotCountAsCopied(t *testing.T) {
 	m := meter{limit: 1}
-	m.copied(3)
+	m.copied(3, 3)
 
 	if wait := m.compare(1000); m.written() != 3 || wait < 10*time.Minute {
 		t.Errorf("expected 3 bytes, and a wait for all of them, found %d and %v", m.written(), wait)
+	}
+}
+
+func TestABatchThatIsCutOffCountsTowardsTheRate(t *testing.T) {
+	whole, next := batchAt(0, 0, "first"), batchAt(1, 0, "second")
+	m := newTestMirror(t, serving(t, whole, next[:len(next)-1]), startBroker(t), "t", ".*")
+	m.meter.limit = 1
+
+	l := &lane{mirror: m, troubles: &troubles{}, pairs: []*pair{{from: log{topic: "t", end: 2}, to: log{topic: "t"}}}}
+	received, _ := l.step(t.Context())
+
+	if want := len(whole) + len(next) - 1; received != want || m.meter.copied(received, 0) < time.Duration(want-10)*time.Second {
+		t.Errorf("expected %d bytes, and a wait for all of them, found %d", want, received)
 	}
 }
 

@@ -26,17 +26,18 @@ type meter struct {
 // compare is copied for bytes that are only read. They count towards the rate too.
 func (m *meter) compare(bytes int) time.Duration {
 	m.compared.Add(int64(bytes))
-	return m.copied(bytes)
+	return m.copied(bytes, bytes)
 }
 
 // written leaves out what was only compared.
 func (m *meter) written() int64 { return m.total() - m.compared.Load() }
 
-// copied counts bytes, and returns how long their lane is to wait.
-func (m *meter) copied(bytes int) time.Duration {
+// copied counts a response's bytes, and returns how long their lane is to wait.
+// Those that were not used are fetched again, and count towards the rate each time.
+func (m *meter) copied(bytes, used int) time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.bytes += int64(bytes); m.limit == 0 {
+	if m.bytes += int64(used); m.limit == 0 {
 		return 0
 	}
 	if earliest := time.Now().Add(-time.Second); m.paid.Before(earliest) {

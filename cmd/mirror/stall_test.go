@@ -103,6 +103,25 @@ func TestOnceEndsWithLastingTroubleAlthoughProducersWrite(t *testing.T) {
 	}
 }
 
+// Each round copies less than producers have added.
+func TestOnceEndsWithTheRoundAfterItsFirstBacklog(t *testing.T) {
+	owed := backlog{}
+	for i, c := range []struct {
+		copied      int64
+		grown, ends bool
+		trouble     error
+	}{{copied: 5}, {copied: 10}, {copied: 15, grown: true}, {copied: 20, trouble: errUnanswered}, {copied: 25, ends: true}} {
+		r := &round{grown: c.grown}
+		r.pairs = []*pair{{from: log{end: int64(10 + 20*i)}, to: log{end: c.copied}}}
+		r.add(c.trouble, "a group")
+		r.catchingUp = owed.update(r.pairs)
+
+		if found := r.hasFirstBacklog(); found != c.ends {
+			t.Errorf("round %d: expected %t, found %t", i, c.ends, found)
+		}
+	}
+}
+
 // A partition can wait for its turn for many rounds, as with --max-rate.
 func TestTheBacklogIsLeftUntilEachCopyHasReachedItsFirstEnd(t *testing.T) {
 	owed := backlog{}
