@@ -126,7 +126,8 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 			if n < len(now.logStarts) {
 				to = min(to, now.firstRow(int32(n)))
 			}
-			if got.Outlives && t.rowsWithin(n, got.First, to) != nil {
+			from := max(got.First, t.firstRow(int32(n)))
+			if got.Outlives && t.rowsWithin(n, from, to) != nil {
 				names = append(names, "table "+t.topic.Name)
 				break
 			}

@@ -112,8 +112,7 @@ func keptTablesWithRows(ctx context.Context, store object.Store, plan *Plan) ([]
 	}
 
 	for i, t := range list {
-		// In an upsert table, an offset without a row may have deleted a key that the other site still has.
-		if t.version == nil || settings.TableOf(t.topic.Config).Upserts() {
+		if t.version == nil {
 			continue
 		}
 
@@ -195,12 +194,13 @@ func (t keptTable) rowsWithin(n int, from, to int64) []string {
 		return nil
 	}
 
-	firstRow, hasRows := t.firstRows[int32(n)]
-	if t.firstRows != nil && !hasRows {
-		return nil
+	// In an upsert table, an offset without a row may have deleted a key that the other site still has.
+	if settings.TableOf(t.topic.Config).Upserts() {
+		from = max(from, t.version.StartOffset(int32(n)))
+	} else {
+		from = max(from, t.firstRow(int32(n)))
 	}
 
-	from = max(from, t.version.StartOffset(int32(n)), firstRow)
 	to = min(to, t.version.NextOffset(int32(n)))
 	if from >= to {
 		return nil

@@ -13,6 +13,7 @@ import (
 	"thermocline/ingest/restore"
 	"thermocline/metadata"
 	"thermocline/metadata/schema"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/faulty"
@@ -252,6 +253,48 @@ func TestWhatOnlyThePromotedSiteHasDeletedIsNamed(t *testing.T) {
 		s.writable(p.key()).do(&partition.DeleteRecords{Key: p.key(), Offset: 5})
 		expect("topic " + p.topic.name)
 	})
+}
+
+func TestRowsThatThePromotedSitesRetentionHasTakenAreNamed(t *testing.T) {
+	for _, mode := range []string{settings.ModeAppend, settings.ModeUpsert} {
+		t.Run(mode, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				s.createWith("rows", map[string]string{"retention.ms": "-1", settings.TableValues: "text", settings.TableRetention: "-1", settings.TableMode: mode})
+				p := s.history.topics[len(s.history.topics)-1].partitions[0]
+				s.upsert(p, "eve", []byte("replaced"))
+				s.upsert(p, "eve", []byte("only in the table"))
+				s.promoteWithoutALoss()
+
+				old := s.bucket.Store
+				s.bucket.Store = s.to.Store
+				s.must(s.start(s.join()))
+
+				isNamed := func() bool {
+					s.checkpoint()
+					remainder, err := restore.FindRemainder(s.ctx, s.to.Store, old)
+					s.must(err)
+					return slices.Contains(remainder.Deleted, "table rows")
+				}
+				if isNamed() {
+					s.failf("expected equal tables not to be named")
+				}
+
+				_, err := metadata.UpdateTopic(s.ctx, s.broker.etcd, "rows", func(t *metadata.Topic) error {
+					t.Config[settings.TableRetention] = "60000"
+					return nil
+				})
+				s.must(err)
+				for range 3 {
+					s.sleep(time.Hour)
+					s.fillTable(p)
+				}
+
+				if !isNamed() {
+					s.failf("expected the table to be named")
+				}
+			})
+		})
+	}
 }
 
 func TestGoingBackNamesATableThatThePromotedSiteHasDeleted(t *testing.T) {
