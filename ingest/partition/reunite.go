@@ -19,8 +19,8 @@ type revival struct {
 	late format.PartitionRef
 	// ownTerm is Beginning.OwnTerm. Those of two shards tell by how much a move between them has raised an epoch base.
 	ownTerm uint64
-	// abandoned are the transactions that were so before this revival.
-	abandoned map[format.PartitionRef][]endedTransaction
+	// abandoned are the transactions that were so before this revival. A late partition takes them over from its former shard.
+	abandoned map[Key][]endedTransaction
 	// firstAborted is where the earliest transaction begins that this revival has aborted.
 	firstAborted map[format.PartitionRef]int64
 	// displaced have left the shard since its state, as later segments show in which they are back.
@@ -197,7 +197,11 @@ func (c copyOf) succeed(former copyOf) {
 	st.logStart, st.loans, st.cold = was.logStart, former.in.loansOf(former.part), was.cold
 	st.cold.bytes += own
 	st.epochBase = stepped(was.epochBase, max(int64(former.in.revival.ownTerm)-int64(c.in.revival.ownTerm), 0)+EpochMargin)
-	c.in.abort(c.part, former.in.revival.abandoned[was.ref]...)
+
+	if abandoned := former.in.revival.abandoned[was.key]; len(abandoned) > 0 {
+		c.in.abort(c.part, abandoned...)
+		c.in.revival.abandoned[st.key] = abandoned
+	}
 }
 
 // noteMove has the state written in the version that holds moves, which holds transactions too.

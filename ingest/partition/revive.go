@@ -77,7 +77,7 @@ func (s *Set) Revive(later []Uploaded, at Beginning) ([]Lost, error) {
 	if at.Index <= a.index || at.Term <= a.term {
 		return nil, fmt.Errorf("shard %d: a new life above index %d and term %d, found %d and %d: %w", a.ids.shard, a.index, a.term, at.Index, at.Term, ErrInvalidCommand)
 	}
-	a.revival = revival{late: a.parts.nextRef, ownTerm: cmp.Or(at.OwnTerm, at.Term), abandoned: map[format.PartitionRef][]endedTransaction{}}
+	a.revival = revival{late: a.parts.nextRef, ownTerm: cmp.Or(at.OwnTerm, at.Term), abandoned: a.abandonedByKey()}
 	a.revival.finished = a.finishedInStore()
 	if err := a.createLater(later); err != nil {
 		return nil, err
@@ -163,6 +163,17 @@ func (a *applied) openInStore() map[format.PartitionRef][]format.OpenTransaction
 		}
 	}
 	return open
+}
+
+// abandonedByKey comes before later segments make a partition depart, which then forgets its transactions.
+func (a *applied) abandonedByKey() map[Key][]endedTransaction {
+	all := map[Key][]endedTransaction{}
+	for _, p := range a.parts.list {
+		if t := p.state.transactions; t != nil {
+			all[p.state.key] = t.abandoned
+		}
+	}
+	return all
 }
 
 // finishedInStore takes the number before a producer's last one if that transaction is open, or has ended in the tail.
@@ -290,7 +301,6 @@ func (a *applied) produced(p *part, b ProducedBatch) {
 // the others, the store knows.
 func (a *applied) abandon(p *part, open []format.OpenTransaction) {
 	if t := p.state.transactions; t != nil {
-		a.revival.abandoned[p.state.ref] = t.abandoned
 		a.expiry.open -= len(t.open)
 		for _, o := range t.open {
 			if pr := p.producer(o.producer); a.expiry.release(producerKey{p.state.ref, o.producer}) {

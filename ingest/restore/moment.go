@@ -441,6 +441,7 @@ func (p *moment) loadSnapshots(ctx context.Context, o *Options, newer map[uint32
 			if next, ok := newer[s.ID]; damaged(err) && ok && p.latest(o) {
 				if s.State, err = archive.Load(ctx, o.Store, p.Cluster, next); err == nil {
 					s.ago = 1 // not the checkpoint's, so that all go on to their newest
+					s.hasNoOlder = true
 				}
 			}
 			if err == nil {
@@ -455,7 +456,7 @@ func (p *moment) loadSnapshots(ctx context.Context, o *Options, newer map[uint32
 		again = false
 		for _, old := range p.Shards {
 			for _, s := range p.Shards {
-				if old.State != nil && s.State != nil && s.ago < old.ago && old.ago <= len(p.older) && dependsOnNewer(old, s) {
+				if old.State != nil && s.State != nil && !s.hasNoOlder && s.ago < old.ago && old.ago <= len(p.older) && dependsOnNewer(old, s) {
 					o.Say("shard %d: an older snapshot is taken, to match that of shard %d", s.ID, old.ID)
 					s.State = nil
 					s.ago = old.ago

@@ -20,6 +20,7 @@ import (
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/memory"
 	"thermocline/wal/batch"
+	"thermocline/wal/vfs"
 )
 
 func pass(d time.Duration) { <-time.After(d) }
@@ -220,6 +221,42 @@ func TestLostSnapshotAfterAMove(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Shard 1 is to go back with shard 2, and has lost that snapshot too. So it takes one that no checkpoint names yet.
+func TestAShardThatHasNoOlderSnapshotIsNotSentBackAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		moved, other := f.topic("t", 1), f.topic("u", 2)
+		f.write(moved, 0, 10)
+		f.checkpoint()
+		f.loseSnapshot(1)
+
+		f.move(moved, 1, 2)
+		f.checkpoint()
+		f.add(1, partition.Key{Topic: other.ID}, 1)
+		f.add(2, partition.Key{Topic: moved.ID}, 1)
+		f.checkpoint(2)
+		f.loseSnapshot(2)
+
+		f.add(1, partition.Key{Topic: other.ID}, 1)
+		newest := &Shard{ID: 1, State: f.shards[1].set, at: partition.Beginning{Index: f.shards[1].index, Term: f.shards[1].term}}
+		_, err := newest.put(t.Context(), f.store, cluster, vfs.NewMem(1))
+		f.must(err)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		var lines atomic.Int64
+		endALoop := func(string, ...any) {
+			if lines.Add(1) > 100 {
+				cancel()
+			}
+		}
+		if _, err = Look(ctx, Options{Store: f.store, Say: endALoop}); !errors.Is(err, object.ErrNotFound) || ctx.Err() != nil {
+			t.Errorf("expected a refusal for a lost snapshot, found %v after %d lines", err, lines.Load())
+		}
+	})
 }
 
 // The source's last segment is lost, and the target's segments go on behind it.

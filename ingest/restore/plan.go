@@ -142,6 +142,8 @@ type Shard struct {
 	grown bool
 	// endsAtRecovery tells that later segments were left out of a past moment, since a recovery has given up its records.
 	endsAtRecovery bool
+	// hasNoOlder tells that its snapshot is newer than the checkpoint, since no earlier one can be read.
+	hasNoOlder bool
 	// ago is how many checkpoints before the chosen one its snapshot is from.
 	ago int
 	// starts are the log starts in a snapshot that is older than the checkpoint's.

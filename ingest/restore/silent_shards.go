@@ -26,6 +26,17 @@ func (w *rewinding) warnOfSilentShards() {
 	}
 }
 
+// warnOfFormerLives tells of the shards that return from before their last restore. The markers of that time are
+// read only in those, so a transaction that they shared with another shard can be aborted in them alone.
+func (p *Plan) warnOfFormerLives(o *Options) {
+	for _, s := range p.Shards {
+		if named, _ := p.Cut.Snapshot(s.ID); s.predates(named.Object) && s.State.Transactional() {
+			o.Say("WARNING: a transaction from before the last restore or recovery of shard %d may return in part, "+
+				"since only that shard goes back to that time. Put its snapshot back if you can", s.ID)
+		}
+	}
+}
+
 // warnOfUncounted names the span after a shard's last sign of life in which transactions cannot be checked.
 // It needs no sign of a half: merged segments do not even tell that there was a transaction.
 func (b *baseline) warnOfUncounted(o *Options) {

@@ -190,6 +190,7 @@ func (p *Plan) endTransactions(ctx context.Context, o *Options) error {
 		return err
 	}
 	w.warnOfSilentShards()
+	p.warnOfFormerLives(o)
 	h := w.h
 	p.abort(h)
 	if len(h.from) > 0 {
