@@ -76,7 +76,8 @@ func (c *Connections) isStaticFile(r *http.Request, resp *http.Response) bool {
 	}
 
 	isText := strings.HasPrefix(kind, "text/") || strings.HasPrefix(kind, "application/json")
-	return resp.StatusCode/100 == 2 && isText && (c.identified.Load() || fileETag.MatchString(resp.Header.Get("ETag")))
+	mayBeNotice := isText || resp.ContentLength == 0
+	return resp.StatusCode/100 == 2 && mayBeNotice && (c.identified.Load() || fileETag.MatchString(resp.Header.Get("ETag")))
 }
 
 // isUpload tells the PUT of an object or a part from that of a bucket.

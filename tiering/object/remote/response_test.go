@@ -70,6 +70,18 @@ func TestAProxysFileOrRedirectIsNoObject(t *testing.T) {
 	}
 }
 
+func TestAWebServersEmptyFileIsNoObject(t *testing.T) {
+	for tag, accepted := range map[string]bool{`"659f0a1b-0"`: false, `"d41d8cd98f00b204e9800998ecf8427e"`: true} {
+		header := http.Header{"Content-Type": {"application/octet-stream"}, "Etag": {tag}}
+		resp := &http.Response{StatusCode: http.StatusOK, Header: header, Body: http.NoBody}
+
+		err := Transport(object.Options{}).fromTheStore(httptest.NewRequest(http.MethodGet, "/bucket/key", nil), resp)
+		if (err == nil) != accepted {
+			t.Errorf("%s: expected accepted = %v, found %v", tag, accepted, err)
+		}
+	}
+}
+
 func TestTextWithoutARequestIDIsNotFromAStoreThatSendsOne(t *testing.T) {
 	connections := Transport(object.Options{})
 
