@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"thermocline/ingest/restore"
+	"thermocline/ingest/upkeep/tables"
 	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
@@ -274,6 +275,38 @@ func TestWhatARestoreHasLeftForATableIsNotTakenFromAnotherLife(t *testing.T) {
 		found, said := s.verify(s.bucket.Store, s.to.Store)
 		if found != (verified{Lost: 1}) || !said.has("another history") {
 			s.failf("expected %s to stay lost, found %+v: %v", note, found, said.lines)
+		}
+	})
+}
+
+// withoutVersions lists no table's metadata files, and delivers them.
+type withoutVersions struct{ object.Store }
+
+// List implements object.Store.
+func (s withoutVersions) List(ctx context.Context, prefix, after string, fn func(object.Info) bool) error {
+	if strings.HasSuffix(prefix, "metadata/v") {
+		return nil
+	}
+	return s.Store.List(ctx, prefix, after, fn)
+}
+
+func TestAnEmptyListingDoesNotShowThatATableHasNoEarlierVersions(t *testing.T) {
+	inScene(t, func(s scene) {
+		p := s.createUpserts()
+		s.addRows(p)
+		s.addRows(p)
+
+		source := tables.Bucket{Store: s.bucket.Store, Cluster: clusterID}
+		newest, err := source.Backup(s.ctx, source.Prefix(s.broker.view.Topic("rows")), 0)
+		s.must(err)
+
+		_, err = tables.Bucket{Store: withoutVersions{s.bucket.Store}, Cluster: clusterID}.Earlier(s.ctx, newest, tables.Lookback{})
+		s.expect(err, object.ErrUnavailable, newest.MetadataKey())
+
+		// A store that has lost the table has none.
+		earlier, err := tables.Bucket{Store: s.to.Store, Cluster: clusterID}.Earlier(s.ctx, newest, tables.Lookback{})
+		if s.must(err); len(earlier) > 0 {
+			s.failf("expected no versions, found %d", len(earlier))
 		}
 	})
 }

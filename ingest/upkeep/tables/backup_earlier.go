@@ -29,6 +29,9 @@ func (b *Backup) NeedsEarlier(l Lookback) bool {
 // Earlier returns those of a table's versions that a restore may go back to, the oldest first. Its store may be another than the backup's.
 func (b Bucket) Earlier(ctx context.Context, newest *Backup, l Lookback) (earlier []*Backup, _ error) {
 	all, err := b.backups(ctx, newest.prefix)
+	if err == nil {
+		err = checkIsListed(ctx, all, newest.MetadataKey())
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -61,6 +64,21 @@ func (b Bucket) Earlier(ctx context.Context, newest *Backup, l Lookback) (earlie
 
 	slices.Reverse(earlier)
 	return earlier, nil
+}
+
+// checkIsListed fails for a listing that leaves out a metadata file which the store has. It then proves nothing of the others.
+func checkIsListed(ctx context.Context, all *backups, key string) error {
+	if slices.ContainsFunc(all.files, func(file object.Info) bool { return file.Key == key }) {
+		return nil
+	}
+
+	switch _, err := all.Store.Head(ctx, key); {
+	case errors.Is(err, object.ErrNotFound), errors.Is(err, object.ErrCorrupt):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fmt.Errorf("expected a listing with %s, which the store has, found one without it: %w", key, object.ErrUnavailable)
 }
 
 // Snapshots returns those that a table in a cluster's store keeps before its current one, the oldest first.
