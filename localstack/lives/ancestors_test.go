@@ -514,3 +514,25 @@ func TestALostSchemaIsNotTakenFromAnotherHistory(t *testing.T) {
 		}
 	})
 }
+
+func TestAMoveMendsTheRecordOfAPromotion(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.promoteWithoutALoss()
+		keys := s.to.Keys()
+		key := keys[slices.IndexFunc(keys, func(key string) bool { return strings.HasSuffix(key, ".ends") })]
+
+		next := s.moved(s.to)
+		next.take(key)
+		mended, err := restore.MendAfterMove(s.ctx, next.Store, s.to.Store, false)
+		if s.must(err); mended.Copied != 1 || !slices.Contains(next.Keys(), key) {
+			s.failf("expected %s to be copied, found %+v", key, mended)
+		}
+
+		next.take(key)
+		s.to.write(key, []byte("damaged"))
+		mended, err = restore.MendAfterMove(s.ctx, next.Store, s.to.Store, false)
+		if s.must(err); len(mended.Damage) > 0 {
+			s.failf("expected no reason to keep the old store, found %q", mended.Damage)
+		}
+	})
+}

@@ -187,6 +187,28 @@ func (v *verifier) mendEnds(ctx context.Context, point *Point) error {
 	return nil
 }
 
+// mendMovedEnds checks that a cluster's new store has an intact record for each one in its old store.
+func mendMovedEnds(ctx context.Context, a *audit) error {
+	owners, err := ReplacedOwners(ctx, a.other, a.cluster)
+	if err != nil {
+		return fmt.Errorf("%s: %w", a.other, err)
+	}
+
+	for _, owner := range owners {
+		it := endsItem(EndsKey(a.cluster, owner))
+
+		// One that the old store has lost is no reason to keep that store.
+		var damage *lossError
+		if err = a.transfer.checkOnly(ctx, it); err == nil {
+			_, err = a.checkObject(ctx, it)
+		}
+		if err != nil && !errors.As(err, &damage) {
+			return err
+		}
+	}
+	return nil
+}
+
 // DropStaleEnds comes before a copy is promoted. A copier of 0.3.0 has not kept the records up to date.
 func DropStaleEnds(ctx context.Context, store object.Store, cluster string, point *Point) error {
 	if point.RecentMilli != 0 {

@@ -95,6 +95,10 @@ func mendOnce(ctx context.Context, o MendOptions) (Found, error) {
 	}
 
 	err = a.takeNewest(ctx, point, func() (*Point, error) { return expectedPoint(ctx, o, cluster) })
+	if err == nil && o.Moved {
+		err = mendMovedEnds(ctx, a)
+	}
+
 	slices.Sort(a.found.Repaired)
 	slices.Sort(a.found.Lost)
 	return a.found, err
