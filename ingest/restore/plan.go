@@ -222,6 +222,7 @@ func makePlan(ctx context.Context, o Options) (*Plan, error) {
 	if err := checkTables(ctx, p, &o); err != nil {
 		return nil, err
 	}
+	warnOfChangelogs(p, &o)
 	checkSnapshots(p)
 	if err := checkSchemas(ctx, p, o.Store); err != nil {
 		return nil, err

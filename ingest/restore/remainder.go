@@ -126,7 +126,12 @@ func findRemainder(ctx context.Context, plan *Plan, ends *Ends, promoted, replac
 		return nil, err
 	}
 
-	r.Rows = rowsLeftBehind(ends, oldTables, promotedTables)
+	changelogs, err := changelogsLeftBehind(ctx, replaced, old, plan)
+	if err != nil {
+		return nil, err
+	}
+
+	r.Rows = append(rowsLeftBehind(ends, oldTables, promotedTables), changelogs...)
 	r.Gaps = gapsFilledBy(old, plan.Gaps)
 	r.Trims = slices.Concat(undoneTrims(ends, old, plan), undoneTableTrims(ends, oldTables, promotedTables))
 	r.Deleted = slices.Concat(deletedSince(ends, old, plan), rowsDeletedSince(ends, oldTables, promotedTables))

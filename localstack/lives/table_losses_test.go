@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"thermocline/ingest/restore"
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata/settings"
 	"thermocline/tiering/format"
 	"thermocline/tiering/object"
 )
@@ -254,4 +256,41 @@ func TestASweepKeepsTheFilesOfASnapshotWhoseIDIsUsedAgain(t *testing.T) {
 		s.must(copied.SweepBackups(s.ctx, lostAt.UnixMilli(), []string{prefix}))
 		s.plan(s.to.Store)
 	})
+}
+
+func TestAChangelogThatIsWrittenAgainIsNamed(t *testing.T) {
+	for retention, isLost := range map[string]bool{"-2": true, "-1": false} {
+		t.Run("retention="+retention, func(t *testing.T) {
+			inScene(t, func(s scene) {
+				config := maps.Clone(topicConfigs[2])
+				config[settings.TableValues], config[settings.TableRetention] = "text", retention
+				s.createWith("keys", config)
+
+				p := s.history.topics[len(s.history.topics)-1].partitions[0]
+				for range 10 {
+					s.write(p, nil)
+				}
+				s.fillTable(p)
+				s.writable(p.key()).compact()
+				s.sleep(5 * time.Minute)
+				s.checkpoint()
+				s.must(s.round(restore.CopyOptions{}))
+
+				said := &output{}
+				_, err := restore.Look(s.ctx, restore.Options{Store: s.to.Store, Say: said.say})
+				if s.must(err); said.has("that compaction has removed: keys") != isLost {
+					s.failf("expected a warning = %t, found %q", isLost, said.lines)
+				}
+
+				s.promoteWithoutALoss()
+				remainder, err := restore.FindRemainder(s.ctx, s.to.Store, s.bucket.Store)
+				if s.must(err); (len(remainder.Rows) == 1) != isLost {
+					s.failf("expected rows to be named = %t, found %q", isLost, remainder.Rows)
+				}
+				if isLost {
+					s.expectRefusal(false, restore.ErrLeftBehind, "")
+				}
+			})
+		})
+	}
 }

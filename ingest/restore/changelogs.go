@@ -1,0 +1,56 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
+	"thermocline/metadata/settings"
+	"thermocline/tiering/object"
+)
+
+// A table that follows its topic is not copied, and a restore has it written again. That loses rows if the topic is compacted:
+// after 1,000 values of 10 keys the table has 1,000 rows, and the topic 10 records.
+
+// losesChangelog tells that a topic has such a table.
+func losesChangelog(p *Plan, t *metadata.Topic) bool {
+	table := settings.TableOf(t.Config)
+	return table.Enabled() && !table.Outlives() && hasCompactedRows(p, t)
+}
+
+func warnOfChangelogs(p *Plan, o *Options) {
+	var names []string
+	for _, t := range p.Topics {
+		if losesChangelog(p, t) {
+			names = append(names, t.Name)
+		}
+	}
+
+	if len(names) > 0 {
+		o.Say("WARNING: the tables of these compacted topics are written again, without the earlier values that compaction has removed: %s. "+
+			"`thermocline table export` saves them from the former cluster's store. With %s=-1, a table is copied and restored with all its rows",
+			strings.Join(names, ", "), settings.TableRetention)
+	}
+}
+
+// changelogsLeftBehind describes such tables in a replaced site's store.
+// The promoted site's compaction counts too, since it does not wait for a table that is written again.
+func changelogsLeftBehind(ctx context.Context, replaced object.Store, old, promoted *Plan) (rows []string, _ error) {
+	for _, t := range old.Topics {
+		if !losesChangelog(old, t) && !losesChangelog(promoted, t) {
+			continue
+		}
+
+		_, err := tables.Bucket{Store: replaced, Cluster: old.Cluster}.Load(ctx, t)
+		switch {
+		case err == nil, tables.Damaged(err):
+			rows = append(rows, fmt.Sprintf("table %s, the earlier values that compaction has removed from its topic", t.Name))
+		case !errors.Is(err, tables.ErrNoTable):
+			return nil, fmt.Errorf("%s: %w", replaced, err)
+		}
+	}
+	return rows, nil
+}
