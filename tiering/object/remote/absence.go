@@ -22,6 +22,8 @@ const headsMax = 3
 
 var errHeadDisagrees = errors.New("expected the object that GET delivers, found HTTP 404 for HEAD: check that every backend of a proxy or balancer reaches the store")
 
+var errRangeDisagrees = errors.New("expected a range of the object, found HTTP 416, which HEAD does not confirm: check that no proxy answers in the store's place")
+
 // storeHeaders are set by stores, and by no proxy.
 var storeHeaders = []string{"X-Amz-Request-Id", "X-Amz-Id-2", "X-Minio-Error-Code", "X-Guploader-Uploadid"}
 
@@ -37,10 +39,18 @@ func (c *Connections) foreignNotFound(r *http.Request, resp *http.Response) bool
 	}
 
 	if r.Method == http.MethodHead {
-		c.unprovenHeads.Add(1)
+		c.unprovenResponses.Add(1)
 		return false
 	}
 	return !bytes.Contains(peek(resp, errorBytes), []byte("<Code>"))
+}
+
+// noteRange counts a 416 that has nothing of a store, for confirmEnd. A proxy gives it for a range beyond the end
+// of its maintenance page. A small store may give the same for an object, so it is not refused.
+func (c *Connections) noteRange(resp *http.Response) {
+	if !hasAnyHeader(resp, storeHeaders...) && !bytes.Contains(peek(resp, errorBytes), []byte("<Code>")) {
+		c.unprovenResponses.Add(1)
+	}
 }
 
 func isAboutObjects(r *http.Request) bool {
@@ -61,12 +71,12 @@ func peek(resp *http.Response, count int64) []byte {
 	return first
 }
 
-// unproven counts the 404s to HEAD that may not have come from the store. c may be nil.
+// unproven counts the 404s to HEAD, and the 416s, that may not have come from the store. c may be nil.
 func (c *Connections) unproven() uint64 {
 	if c == nil {
 		return 0
 	}
-	return c.unprovenHeads.Load()
+	return c.unprovenResponses.Load()
 }
 
 // confirmAbsent asks with a GET, whose response has a body. It returns nil if the object is there after all.
@@ -77,6 +87,18 @@ func confirmAbsent(ctx context.Context, s object.Store, key string, notFound err
 		return notFound
 	case err == nil, errors.Is(err, object.ErrRange): // The store has come back, or the object has just arrived.
 		return nil
+	}
+	return err
+}
+
+// confirmEnd asks for an object's size, and returns beyondEnd only if that agrees. The object would pass for a truncated one.
+func confirmEnd(ctx context.Context, s *Store, key string, offset int64, beyondEnd error) error {
+	info, err := s.headInDialect(ctx, key)
+	switch {
+	case err == nil && info.Size <= offset:
+		return beyondEnd
+	case err == nil, errors.Is(err, object.ErrNotFound):
+		return object.NewError("get", key, object.ErrUnavailable, errRangeDisagrees)
 	}
 	return err
 }

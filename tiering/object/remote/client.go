@@ -109,8 +109,8 @@ type Connections struct {
 	sawVersion, neverVersioned atomic.Bool
 	// expiry is what its responses have said of lifecycle rules.
 	expiry expiry
-	// unprovenHeads counts the 404s to HEAD without a header that only stores set.
-	unprovenHeads atomic.Uint64
+	// unprovenResponses counts the 404s to HEAD, and the 416s, without a header that only stores set.
+	unprovenResponses atomic.Uint64
 	// lookups tells of a name server that is away.
 	lookups Lookups
 }

@@ -23,6 +23,9 @@ func (c *Connections) fromTheStore(r *http.Request, resp *http.Response) error {
 		found = fmt.Sprintf("a web server's file of the type %q", resp.Header.Get("Content-Type"))
 	case status == http.StatusNotFound && c.foreignNotFound(r, resp):
 		found = "HTTP 404 without an error code of S3, as a proxy gives it whose store is down"
+	case status == http.StatusRequestedRangeNotSatisfiable:
+		c.noteRange(resp)
+		return nil
 	case status/100 != 2:
 		return nil
 	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && !mislabeled(resp):
@@ -59,8 +62,7 @@ var fileETag = regexp.MustCompile(`"[0-9a-f]{1,16}-[0-9a-f]{1,16}"`)
 
 // isStaticFile tells a maintenance notice that a proxy serves for every path. It would pass for a damaged object.
 func (c *Connections) isStaticFile(r *http.Request, resp *http.Response) bool {
-	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-	if !reads || r.URL.RawQuery != "" && r.URL.Query().Get("x-id") != "GetObject" {
+	if !readsObject(r) {
 		return false
 	}
 
@@ -75,9 +77,15 @@ func (c *Connections) isStaticFile(r *http.Request, resp *http.Response) bool {
 		return strings.HasPrefix(kind, "text/html")
 	}
 
-	isText := strings.HasPrefix(kind, "text/") || strings.HasPrefix(kind, "application/json")
-	mayBeNotice := isText || resp.ContentLength == 0
-	return resp.StatusCode/100 == 2 && mayBeNotice && (c.identified.Load() || fileETag.MatchString(resp.Header.Get("ETag")))
+	// A cache may strip an object's headers, and a store may give it such an ETag. Any two signs are enough.
+	mayBeNotice := strings.HasPrefix(kind, "text/") || strings.HasPrefix(kind, "application/json") || resp.ContentLength == 0
+	lacksID, hasFileETag := c.identified.Load(), fileETag.MatchString(resp.Header.Get("ETag"))
+	return resp.StatusCode/100 == 2 && (mayBeNotice && (lacksID || hasFileETag) || lacksID && hasFileETag)
+}
+
+func readsObject(r *http.Request) bool {
+	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
+	return reads && (r.URL.RawQuery == "" || r.URL.Query().Get("x-id") == "GetObject")
 }
 
 // isUpload tells the PUT of an object or a part from that of a bucket.
@@ -86,7 +94,7 @@ func isUpload(r *http.Request) bool {
 }
 
 // results are the roots of the XML with which stores respond to a deletion, or to a step of an upload.
-var results = regexp.MustCompile(`^((Delete|Initiate|Create|Complete).*(Result|Response|Output)|Error)$`)
+var results = regexp.MustCompile(`^(Delete|Initiate|Create|Complete).*(Result|Response|Output)$`)
 
 // isForeignSuccess tells a 2xx that has nothing of a store. Caddy responds so to every request for a site that it
 // does not know. That would pass for an empty object, a stored upload or a deletion.
@@ -97,7 +105,8 @@ func isForeignSuccess(r *http.Request, resp *http.Response) bool {
 	}
 
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
-	bare := resp.StatusCode == http.StatusOK && !hasAnyHeader(resp, "ETag", "Last-Modified")
+	isDeletion := r.Method == http.MethodDelete && resp.StatusCode != http.StatusOK
+	bare := !isDeletion && !hasAnyHeader(resp, "ETag", "Last-Modified", "Content-Range")
 	if reads && !bare {
 		return false
 	}
@@ -115,11 +124,12 @@ func isForeignSuccess(r *http.Request, resp *http.Response) bool {
 	case len(text) == 0: // A store that takes long to complete an upload sends white space first.
 		return isWhole
 	case reads:
-		return !bytes.HasPrefix(text, []byte("<"))
+		return readsObject(r) || !bytes.HasPrefix(text, []byte("<"))
 	}
 
 	if root, found := rootOf(beginning); found {
-		return !results.MatchString(root)
+		failsLate := root == "Error" && r.Method == http.MethodPost && r.URL.Query().Has("uploadId") // The libraries notice only that one.
+		return !results.MatchString(root) && !failsLate
 	}
 	return isWhole || !bytes.HasPrefix(text, []byte("<?xml"))
 }

@@ -70,6 +70,38 @@ func TestAProxysFileOrRedirectIsNoObject(t *testing.T) {
 	}
 }
 
+func TestASuccessWithoutAnyHeaderIsOnlyThatOfADeletion(t *testing.T) {
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodPut, http.MethodDelete} {
+		for _, status := range []int{http.StatusAccepted, http.StatusNoContent} {
+			r := httptest.NewRequest(method, "/bucket/key", nil)
+			r.Header.Set("X-Amz-Content-Sha256", "UNSIGNED-PAYLOAD")
+
+			err := Transport(object.Options{}).fromTheStore(r, &http.Response{StatusCode: status, Header: http.Header{}, Body: http.NoBody})
+			if (err == nil) != (method == http.MethodDelete) {
+				t.Errorf("%s with HTTP %d: found %v", method, status, err)
+			}
+		}
+	}
+}
+
+func TestANoticeOfAnyTypeIsNoObject(t *testing.T) {
+	connections := Transport(object.Options{})
+	get := func(header http.Header) error {
+		resp := &http.Response{StatusCode: http.StatusOK, ContentLength: -1, Header: header, Body: io.NopCloser(strings.NewReader("<html/>"))}
+		return connections.fromTheStore(httptest.NewRequest(http.MethodGet, "/bucket/key", nil), resp)
+	}
+
+	if get(http.Header{}) == nil {
+		t.Error("expected a page without headers to count as an outage")
+	}
+	if err := get(http.Header{"X-Amz-Request-Id": {"1"}}); err != nil {
+		t.Error(err)
+	}
+	if get(http.Header{"Content-Type": {"application/xhtml+xml"}, "Etag": {`"659f0a1b-19"`}}) == nil {
+		t.Error("expected a web server's file to count as an outage, once the store has sent a request id")
+	}
+}
+
 func TestAWebServersEmptyFileIsNoObject(t *testing.T) {
 	for tag, accepted := range map[string]bool{`"659f0a1b-0"`: false, `"d41d8cd98f00b204e9800998ecf8427e"`: true} {
 		header := http.Header{"Content-Type": {"application/octet-stream"}, "Etag": {tag}}
@@ -122,6 +154,9 @@ func TestANoticeIsNoResultOfAWrite(t *testing.T) {
 			"<ErrorPage/>", xml.Header, "\n"}
 		if request[0] == http.MethodPost {
 			notices = append(notices, "")
+		}
+		if !strings.Contains(request[1], "uploadId") {
+			notices = append(notices, "<Error><Code>ServiceUnavailable</Code></Error>")
 		}
 
 		for _, notice := range notices {

@@ -191,8 +191,11 @@ func (s *Store) GetRange(ctx context.Context, key string, offset int64, p []byte
 		if err := object.Ended(ctx, "get", key); err != nil {
 			return r.got, err
 		}
-		before := r.got
+		before, unproven := r.got, s.http.unproven()
 		err := s.once(ctx, "get", key, r.attempt)
+		if errors.Is(err, object.ErrRange) && s.http.unproven() != unproven {
+			err = confirmEnd(ctx, s, key, offset, err)
+		}
 		if err == nil {
 			return r.got, nil
 		}

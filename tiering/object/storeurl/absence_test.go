@@ -138,3 +138,38 @@ func TestOnlyTheStoreSaysThatARequestHasSucceeded(t *testing.T) {
 		}
 	}
 }
+
+// A proxy responds so to a range beyond its maintenance page. A small store does the same for an object.
+func TestABare416CountsOnlyIfTheObjectEndsBeforeTheRange(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
+	for size, want := range map[string]error{"400": object.ErrRange, "401": object.ErrUnavailable, "gone": object.ErrUnavailable} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == http.MethodGet:
+				http.Error(w, "requested range not satisfiable", http.StatusRequestedRangeNotSatisfiable)
+			case size == "gone":
+				w.WriteHeader(http.StatusNotFound)
+			default:
+				w.Header().Set("Content-Length", size)
+				w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
+			}
+		}))
+		t.Cleanup(server.Close)
+
+		for _, url := range []string{"s3://bucket?region=r&endpoint=" + server.URL, "minio://" + server.Listener.Addr().String() + "/bucket?region=r"} {
+			store, err := Open(t.Context(), url, object.Options{Attempts: 1})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if _, err := store.GetRange(t.Context(), "key", 400, make([]byte, 1)); !errors.Is(err, want) {
+				t.Errorf("the size %s, %s: expected %v, found %v", size, store, want, err)
+			}
+			if err := object.Close(store); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+}
