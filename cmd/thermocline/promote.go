@@ -204,6 +204,8 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	outcome := "and nothing was lost"
 	if !report.Lossless {
 		outcome = "with gaps"
+	} else if names := restore.LostChangelogs(plan); len(names) > 0 {
+		outcome = "with all records. Only the old store has the earlier rows of the tables " + strings.Join(names, ", ")
 	}
 	promotion.Say("The copy is promoted, %s. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.", outcome)
 	promotion.Say("Do that without delay: clients stay with the old brokers until those stop. A consumer that comes after its session has ended here (45 s by default) repeats the records since its last commit.")
@@ -232,6 +234,9 @@ func (p *promoting) runAfterLoss(cmd *cobra.Command, promotion *restore.Promotio
 	}
 
 	plan, partitions, skipped, err := promotion.AfterLoss(ctx)
+	if errors.Is(err, object.ErrDenied) {
+		return fmt.Errorf("run this again with keys that may write to the copy: %w", err)
+	}
 	if err != nil {
 		return fmt.Errorf("%w. Run this again", err)
 	}

@@ -21,15 +21,18 @@ func losesChangelog(p *Plan, t *metadata.Topic) bool {
 	return table.Enabled() && !table.Outlives() && hasCompactedRows(p, t)
 }
 
-func warnOfChangelogs(p *Plan, o *Options) {
-	var names []string
+// LostChangelogs names the topics whose tables a plan does not bring back with all their rows for that reason.
+func LostChangelogs(p *Plan) (names []string) {
 	for _, t := range p.Topics {
 		if losesChangelog(p, t) {
 			names = append(names, t.Name)
 		}
 	}
+	return names
+}
 
-	if len(names) > 0 {
+func warnOfChangelogs(p *Plan, o *Options) {
+	if names := LostChangelogs(p); len(names) > 0 {
 		o.Say("WARNING: the tables of these compacted topics are written again, without the earlier values that compaction has removed: %s. "+
 			"`thermocline table export` saves them from the former cluster's store. With %s=-1, a table is copied and restored with all its rows",
 			strings.Join(names, ", "), settings.TableRetention)
