@@ -207,3 +207,20 @@ func TestShortPageDoesNotEndAListing(t *testing.T) {
 		t.Errorf("expected the keys a, b and c, found %q, %v", listed, err)
 	}
 }
+
+// S3 reports a completion that fails late with a 200. Its error must reach the library.
+func TestEachResultOfAWritePassesWithoutARequestID(t *testing.T) {
+	for root, target := range map[string]string{
+		"InitiateMultipartUploadResult":   "/bucket/key?uploads",
+		"CreateMultipartUploadOutput":     "/bucket/key?uploads",
+		"CompleteMultipartUploadResponse": "/bucket/key?uploadId=1",
+		"Error":                           "/bucket/key?uploadId=1",
+	} {
+		body := xml.Header + "<" + root + "/>"
+		resp := &http.Response{StatusCode: http.StatusOK, ContentLength: int64(len(body)), Header: http.Header{}, Body: io.NopCloser(strings.NewReader(body))}
+
+		if err := Transport(object.Options{}).fromTheStore(httptest.NewRequest(http.MethodPost, target, nil), resp); err != nil {
+			t.Errorf("%s: expected it to pass, found %v", root, err)
+		}
+	}
+}
