@@ -203,3 +203,31 @@ func TestReviveWithoutTheLastMarker(t *testing.T) {
 	want(t, "lost", len(lost), 1)
 	want(t, "lost marker", lost[0], Lost{Key: a, Topic: "topic-1", From: 2, To: 3, SinceUnixMilli: d.time, WrittenUnixMilli: d.time})
 }
+
+// The store has all of transaction 1, and the records of transaction 2.
+func TestATransactionIsFinishedOnlyWithItsMarkerInTheStore(t *testing.T) {
+	d, k := newDriver(t, Options{}), key(1, 0)
+	d.create(k)
+	d.must(begin(k, 9, 0, 1))
+	d.must(&Produce{Key: k, Batch: within(9, 0, 0, 1)})
+	d.must(end(k, 9, 0, 1, true))
+	d.must(begin(k, 9, 0, 2))
+	d.must(&Produce{Key: k, Batch: within(9, 0, 1, 1)})
+	seal(d)
+
+	finished := func() (last uint64) {
+		s := restored(t, Options{Shard: 7}, imageOf(t, d.s))
+		_, err := s.Revive(nil, Beginning{Index: 1 << 32, Term: 1_000_005})
+		wantErr(t, err, nil)
+
+		StoredOf(s).EachFinished(func(_ Key, _ bool, _ int64, number uint64) { last = number })
+		return last
+	}
+	want(t, "while it is open", finished(), uint64(1))
+
+	d.must(end(k, 9, 0, 2, true))
+	want(t, "while its marker begins the tail", finished(), uint64(1))
+
+	seal(d)
+	want(t, "after the upload", finished(), uint64(2))
+}

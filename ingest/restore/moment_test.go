@@ -826,3 +826,50 @@ func TestRecoveryBesideARestoreThatWasGivenUp(t *testing.T) {
 		t.Errorf("the log ends at %d, the shard begins at index %d", v.LogEnd, s.State.Status().Index)
 	}
 }
+
+// Only the records behind the move tell of the source's last segment.
+func TestLostSegmentAndSnapshotsOfAPastMomentAfterAMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFormer(t)
+		topic := f.topic("t", 1)
+		k := partition.Key{Topic: topic.ID}
+		f.add(1, k, 100)
+		f.upload(1, true, false)
+		f.checkpoint()
+
+		f.add(1, k, 10)
+		tail := f.upload(1, true, false)
+		f.move(topic, 1, 2)
+		f.add(2, k, 5)
+		f.upload(2, true, false)
+		at := f.checkpoint()
+
+		f.lose(tail)
+		f.loseSnapshot(1)
+		f.loseSnapshot(2)
+
+		if p := looked(t, f.store, at); !slices.Contains(gapsOf(p, "t", 0), [2]int64{100, 115}) {
+			t.Errorf("expected a gap from 100 to 115 in t/0, found %v", p.Gaps)
+		}
+	})
+}
+
+// The snapshot of shard 2 is from before the partition has left it.
+func TestAPartitionInTwoSnapshotsHasFinishedTheLaterTransaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := newJobs(t, 0)
+		k := partition.Key{Topic: j.topic.ID}
+		j.move(j.topic, 1, 2)
+		j.commitIn(2, k, 1)
+		j.seal(2)
+		j.checkpoint()
+
+		j.commitIn(2, k, 2)
+		j.move(j.topic, 2, 1)
+		j.checkpoint(2)
+
+		if found := looked(t, j.store, time.Time{}).finished(true)[1][k]; found != 2 {
+			t.Errorf("expected transaction 2, found %d", found)
+		}
+	})
+}

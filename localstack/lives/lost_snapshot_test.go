@@ -2,6 +2,7 @@ package lives
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,4 +105,17 @@ func TestARestoreWarnsOfTransactionsInAShardThatReturnsFromAFormerLife(t *testin
 			})
 		})
 	}
+}
+
+func TestARestoreDoesNotWarnOfTransactionsInAShardThatHasHadNone(t *testing.T) {
+	afterAnAbortingRestore(t, func(s scene, _ int64) {
+		plan, said := s.planWithout(2)
+		if !strings.Contains(fmt.Sprint(plan.Gaps), "no snapshot of shard 2 since its last restore") {
+			s.failf("expected the shard to return from its former life, found %v", plan.Gaps)
+		}
+
+		if said.has("shard 2 may return in part") {
+			s.failf("expected no warning, found %q", said.lines)
+		}
+	})
 }
