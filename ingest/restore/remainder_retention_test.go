@@ -122,3 +122,28 @@ func TestATopicThatThePromotedSiteHasDeletedIsNamedOnlyForCopiedRecords(t *testi
 		}
 	}
 }
+
+// Nothing has changed at the old site. Its brokers keep all by a setting of their own, which does not fail over.
+func TestARetentionThatOnlySingleBrokersHadRaisedIsNamed(t *testing.T) {
+	f := newFormer(t)
+	topic := f.topic("t", 1)
+	f.write(topic, 0, 4)
+	f.upload(1, true, false)
+	f.cut()
+
+	old := looked(t, f.store, time.Time{})
+	rows := metadata.WithDefaults(cutRows(old.Cut), settings.NewValues(nil, nil, map[string]string{"log.retention.ms": "-1"}))
+	old.Cut.Rows = nil
+	for _, r := range rows {
+		old.Cut.Rows = append(old.Cut.Rows, format.CutRow{Key: r.Key, Value: r.Value})
+	}
+
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 2}}}}
+	f.must(ends.noteKeeping(old))
+	ends.Defaults.Dynamic = map[string]string{"log.retention.ms": "1000"}
+
+	want := []string{"topic t, by retention.ms"}
+	if found, err := raisedRetentions(ends, old); err != nil || !slices.Equal(found, want) {
+		t.Errorf("expected %q, found %q and %v", want, found, err)
+	}
+}

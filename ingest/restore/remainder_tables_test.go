@@ -218,3 +218,21 @@ func TestRowsThatTheOldTableHasGivenUpAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// The promoted site's table has given rows up with its topic, before it was made to outlive that.
+func TestRowsThatAreLeftBehindDoNotCountAsDeletedToo(t *testing.T) {
+	topic := &metadata.Topic{Name: "t"}
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500}}}, Digests: map[string]uint32{}}
+
+	from := func(offset int64) []keptTable {
+		v := &tables.Version{}
+		v.Start, v.Next = []int64{offset}, []int64{500}
+		return []keptTable{{topic: topic, version: v, logStarts: []int64{400}}}
+	}
+	old, promoted := from(0), from(300)
+
+	left, deleted := rowsLeftBehind(ends, old, promoted), rowsDeletedSince(ends, old, promoted)
+	if len(left) != 1 || len(deleted) > 0 {
+		t.Errorf("expected rows that are only left behind, found %q, and as deleted %q", left, deleted)
+	}
+}
