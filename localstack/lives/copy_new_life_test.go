@@ -368,3 +368,28 @@ func TestACopyFollowsAPromotedDescendantThatHasDeletedItsLastRecords(t *testing.
 		})
 	}
 }
+
+func TestACopyFollowsAPromotedDescendantThatHasCompactedItsLastRecords(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.createWith("keys", topicConfigs[2])
+		s.checkpoint()
+
+		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+		writeAllKeys := func() {
+			for range 20 {
+				s.write(p, nil)
+			}
+			s.writable(p.key()).upload()
+		}
+		writeAllKeys()
+		s.must(s.round(restore.CopyOptions{}))
+		s.stop()
+
+		s.restoreAndStart(s.bucket.Store)
+		writeAllKeys()
+		s.writable(p.key()).compact()
+		s.sleep(5 * time.Minute)
+
+		s.must(s.round(restore.CopyOptions{From: s.promoteANewCopy()}))
+	})
+}
