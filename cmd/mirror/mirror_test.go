@@ -200,3 +200,20 @@ func TestAGroupsFirstCommitBeginsTheWaitAgain(t *testing.T) {
 		t.Error("expected the source not to pass for unused")
 	}
 }
+
+// The target has no such topic.
+func TestALaneWaitsForWhatItHasReceivedAndCountsWhatItHasCopied(t *testing.T) {
+	records := batchAt(0, 0, strings.Repeat("a", 1000))
+	m := newTestMirror(t, serving(t, records), startBroker(t), "t", ".*")
+
+	began := time.Now()
+	m.meter.limit, m.meter.paid = float64(len(records)), began
+
+	l := &lane{mirror: m, troubles: &troubles{}, turns: make(chan struct{}, 1), most: 1}
+	l.pairs = []*pair{{from: log{topic: "t", end: 1}, to: log{topic: "t"}}}
+	l.run(t.Context(), began, false)
+
+	if paid := m.meter.paid.Sub(began); paid < time.Second || m.meter.total() != 0 {
+		t.Errorf("expected a wait of a second and no bytes, found %v and %d", paid, m.meter.total())
+	}
+}

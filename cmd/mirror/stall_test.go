@@ -140,3 +140,67 @@ func TestTheBacklogIsLeftUntilEachCopyHasReachedItsFirstEnd(t *testing.T) {
 		}
 	}
 }
+
+// The copy stays at 2, and the source deletes all that the run has first found.
+func TestABacklogThatHasExpiredInTheSourceIsNotLeft(t *testing.T) {
+	owed := backlog{}
+	for i, round := range []struct {
+		start   int64
+		wasLeft bool
+	}{{0, true}, {4, true}, {5, true}, {5, false}} {
+		pairs := []*pair{{from: log{start: round.start, end: 5}, to: log{end: 2}}}
+
+		if found := owed.update(pairs); found != round.wasLeft {
+			t.Errorf("round %d: expected %t, found %t", i, round.wasLeft, found)
+		}
+	}
+}
+
+// The source has one record until its first fetch, which fails. From then on it has more than any round can copy.
+func TestOnceEndsAlthoughProducersAreFaster(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	const far, most = 1 << 40, 10
+	var fetches, rounds atomic.Int32
+	fetch := func(req kmsg.Request) kmsg.Response {
+		asked := req.(*kmsg.FetchRequest)
+		offset := asked.Topics[0].Partitions[0].FetchOffset
+
+		resp := responseWith(asked, append(batchAt(offset, 0, "a"), batchAt(offset+1, 0, "a")...))
+		resp.Topics[0].Partitions[0].HighWatermark = far
+		if fetches.Add(1) == 1 {
+			resp.Topics[0].Partitions[0].ErrorCode = kerr.RequestTimedOut.Code
+		}
+		return resp
+	}
+
+	listOffsets := func(req kmsg.Request) (kmsg.Response, error, bool) {
+		var p kmsg.ListOffsetsResponseTopicPartition
+		switch isStart := req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -2; {
+		case isStart && rounds.Add(1) == most:
+			cancel()
+		case !isStart && fetches.Load() == 0:
+			p.Offset = 1
+		case !isStart:
+			p.Offset = far
+		}
+
+		topic := kmsg.ListOffsetsResponseTopic{Topic: "t", Partitions: []kmsg.ListOffsetsResponseTopicPartition{p}}
+		return &kmsg.ListOffsetsResponse{Version: req.GetVersion(), Topics: []kmsg.ListOffsetsResponseTopic{topic}}, nil, true
+	}
+
+	source := faked(t, "source", kmsg.Fetch, fetch, func(c *kfake.Cluster) {
+		c.ControlKey(kmsg.ListOffsets.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			return listOffsets(req)
+		})
+	})
+	m := newTestMirror(t, source, startBroker(t), "t", ".*")
+	m.meter.limit = 10_000
+
+	if err := m.catchUp(ctx); err != nil || m.meter.total() == 0 {
+		t.Errorf("expected it to copy and then to end, found %v after %d rounds and %d bytes", err, rounds.Load(), m.meter.total())
+	}
+}
