@@ -31,8 +31,8 @@ func (w *rewinding) warnOfSilentShards() {
 func (p *Plan) warnOfFormerLives(o *Options) {
 	for _, s := range p.Shards {
 		if named, _ := p.Cut.Snapshot(s.ID); s.predates(named.Object) && s.State.Transactional() {
-			o.Say("WARNING: a transaction from before the last restore or recovery of shard %d may return in part, "+
-				"since only that shard goes back to that time. Put its snapshot back if you can", s.ID)
+			o.Say("WARNING: any transaction from before the last restore or recovery of shard %d may return in part, "+
+				"since that shard goes back to that time, and others may not. Put the lost snapshots back if you can", s.ID)
 		}
 	}
 }
