@@ -52,8 +52,16 @@ func (p *pair) place() place { return place{p.to.id, p.to.partition} }
 func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, follow bool) {
 	m.warnOfExpired(s.pairs)
 
+	if m.backlogFirst {
+		m.owed.postponeNewRecords(s.pairs)
+	}
+
 	routes := map[[2]int32][]*pair{}
 	for _, p := range m.waits.inTurn(s.pairs) {
+		if p.postponed {
+			continue
+		}
+
 		route := [2]int32{p.from.leader, p.to.leader}
 		routes[route] = append(routes[route], p)
 	}

@@ -57,6 +57,9 @@ type mirror struct {
 	commitTime     time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
+	// owed is that of the present run. With backlogFirst, nothing else is copied while some of it is left.
+	owed         backlog
+	backlogFirst bool
 	// assigned is nil except in a cut-over.
 	assigned assignments
 	// sawTopics tells that the source has shown any to this run.
@@ -100,7 +103,7 @@ func (s *survey) lag() (sum int64) {
 // store, answers just as one that has no batch there.
 func (s *survey) noteStalled() {
 	for _, p := range s.pairs {
-		if p.lag() > 0 && !p.grew { // One that grew was copied by another mirror.
+		if p.lag() > 0 && !p.grew && !p.postponed { // One that grew was copied by another mirror.
 			s.add(fmt.Errorf("the source sends nothing for offsets %d to %d: if compaction has removed them, write one more record to that partition. "+
 				"If they are in the remote tier of a Kafka before 3.8, that may be too slow for a fetch",
 				p.from.end-p.lag(), p.from.end-1), "%v", p)
@@ -167,14 +170,14 @@ func (m *mirror) status(r *round) string {
 // any topic can be copied; else it ends with trouble that lasts.
 func (m *mirror) run(ctx context.Context, follow bool, enough func(*round) bool) (*round, error) {
 	well, troubled := time.Now(), false
-	owed := backlog{}
+	m.owed = backlog{}
 	for {
 		before := m.meter.total()
 		r := m.round(ctx, follow)
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		r.catchingUp = owed.update(r.pairs)
+		r.catchingUp = m.owed.update(r.pairs)
 		if enough(r) {
 			return r, nil
 		}
@@ -222,6 +225,7 @@ func (m *mirror) follow(ctx context.Context) error {
 
 // catchUp mirrors what the source has now.
 func (m *mirror) catchUp(ctx context.Context) error {
+	m.backlogFirst = true
 	r, err := m.run(ctx, false, (*round).hasFirstBacklog)
 	switch {
 	case err != nil:

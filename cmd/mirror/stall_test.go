@@ -2,8 +2,10 @@ package mirror
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -202,5 +204,39 @@ func TestOnceEndsAlthoughProducersAreFaster(t *testing.T) {
 
 	if err := m.catchUp(ctx); err != nil || m.meter.total() == 0 {
 		t.Errorf("expected it to copy and then to end, found %v after %d rounds and %d bytes", err, rounds.Load(), m.meter.total())
+	}
+}
+
+// Partition 0 has stalled within the first backlog. Partition 1 was empty then, and has got a record since.
+func TestOnceCopiesNoNewRecordsWhileSomeOfItsBacklogIsLeft(t *testing.T) {
+	for stalledAt, postponed := range map[int64]bool{4: true, 5: false} {
+		var asked sync.Map
+		source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+			for _, p := range req.(*kmsg.FetchRequest).Topics[0].Partitions {
+				asked.Store(p.Partition, true)
+			}
+			return &kmsg.FetchResponse{}
+		})
+
+		s := &survey{}
+		for n, ends := range [][2]int64{{stalledAt, 5}, {0, 0}} {
+			p := &pair{from: log{topic: "t", partition: int32(n), end: ends[1]}, to: log{topic: "t", partition: int32(n), end: ends[0]}}
+			p.last.end = p.to.end
+			s.pairs = append(s.pairs, p)
+		}
+
+		m := newTestMirror(t, source, source, "t", ".*")
+		m.owed, m.backlogFirst = backlog{}, true
+		m.owed.update(s.pairs)
+
+		s.pairs[1].from.end = 1
+		m.copyRecords(t.Context(), s, time.Time{}, false)
+		if _, fetched := asked.Load(int32(1)); fetched == postponed {
+			t.Errorf("at offset %d: expected the new record to be postponed = %t", stalledAt, postponed)
+		}
+
+		if s.noteStalled(); strings.Contains(fmt.Sprint(s.first()), "t/1: the source sends nothing") && postponed {
+			t.Errorf("expected no trouble with a postponed partition, found %v", s.first())
+		}
 	}
 }

@@ -74,6 +74,8 @@ type pair struct {
 	stable int64
 	// stableInSource is the source's last stable offset, which is asked for after all else.
 	stableInSource int64
+	// postponed: it is left alone in this round, since others have yet to copy what the run first found.
+	postponed bool
 	// grew: something has been copied since.
 	grew bool
 	// copiedBytes is how much.
