@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"thermocline/ingest/upkeep/tables"
@@ -41,19 +42,19 @@ func warnOfChangelogs(p *Plan, o *Options) {
 
 // changelogsLeftBehind describes such tables in a replaced site's store.
 // The promoted site's compaction counts too, since it does not wait for a table that is written again.
-func changelogsLeftBehind(ctx context.Context, replaced object.Store, old, promoted *Plan) (rows []string, _ error) {
-	for _, t := range old.Topics {
-		if !losesChangelog(old, t) && !losesChangelog(promoted, t) {
-			continue
-		}
+func changelogsLeftBehind(ctx context.Context, replaced object.Store, old, promoted *Plan) (rows []string, err error) {
+	topics := slices.DeleteFunc(slices.Clone(old.Topics), func(t *metadata.Topic) bool { return !losesChangelog(old, t) && !losesChangelog(promoted, t) })
+	rows = make([]string, len(topics))
 
+	err = eachTopic(ctx, topics, func(ctx context.Context, i int, t *metadata.Topic) error {
 		_, err := tables.Bucket{Store: replaced, Cluster: old.Cluster}.Load(ctx, t)
 		switch {
 		case err == nil, tables.Damaged(err):
-			rows = append(rows, fmt.Sprintf("table %s, the earlier values that compaction has removed from its topic", t.Name))
+			rows[i] = fmt.Sprintf("table %s, the earlier values that compaction has removed from its topic", t.Name)
 		case !errors.Is(err, tables.ErrNoTable):
-			return nil, fmt.Errorf("%s: %w", replaced, err)
+			return fmt.Errorf("%s: %w", replaced, err)
 		}
-	}
-	return rows, nil
+		return nil
+	})
+	return slices.DeleteFunc(rows, func(line string) bool { return line == "" }), err
 }

@@ -124,9 +124,9 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 
 			to := got.Offset
 			if n < len(now.logStarts) {
-				to = min(to, now.firstRow(int32(n)))
+				to = min(to, now.firstStoredRow(int32(n)))
 			}
-			from := max(got.First, t.firstRow(int32(n)))
+			from := max(got.First, t.firstStoredRow(int32(n)))
 			if got.Outlives && t.rowsWithin(n, from, to) != nil {
 				names = append(names, "table "+t.topic.Name)
 				break

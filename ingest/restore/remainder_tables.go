@@ -111,17 +111,18 @@ func keptTablesWithRows(ctx context.Context, store object.Store, plan *Plan) ([]
 		return nil, err
 	}
 
-	for i, t := range list {
-		if t.version == nil {
-			continue
+	err = eachTopic(ctx, outlivingTopics(plan), func(ctx context.Context, i int, topic *metadata.Topic) (err error) {
+		if list[i].version == nil {
+			return nil
 		}
 
-		list[i].firstRows, err = tables.Bucket{Store: store, Cluster: plan.Cluster}.FirstRows(ctx, t.topic, t.version)
+		list[i].firstRows, err = tables.Bucket{Store: store, Cluster: plan.Cluster}.FirstRows(ctx, topic, list[i].version)
 		if err != nil && !tables.Damaged(err) {
-			return nil, fmt.Errorf("%s: %w", store, err)
+			return fmt.Errorf("%s: %w", store, err)
 		}
-	}
-	return list, nil
+		return nil
+	})
+	return list, err
 }
 
 // reaches tells whether the table goes as far as a partition's log start. Otherwise offsets lie in neither.
@@ -137,8 +138,17 @@ func (t keptTable) first(n int) int64 {
 	return min(t.version.StartOffset(int32(n)), t.logStarts[n])
 }
 
-// firstRow is the offset below which the table has no row of a partition, and will get none.
+// firstRow is the offset from which the table stands for a partition's records. In an upsert table, an offset
+// without a row may have been replaced, or have deleted a key that the other site still has.
 func (t keptTable) firstRow(n int32) int64 {
+	if t.version != nil && settings.TableOf(t.topic.Config).Upserts() {
+		return t.version.StartOffset(n)
+	}
+	return t.firstStoredRow(n)
+}
+
+// firstStoredRow is the offset below which the table has no row of a partition, and will get none.
+func (t keptTable) firstStoredRow(n int32) int64 {
 	if t.version == nil {
 		return t.logStarts[n]
 	}
@@ -194,13 +204,7 @@ func (t keptTable) rowsWithin(n int, from, to int64) []string {
 		return nil
 	}
 
-	// In an upsert table, an offset without a row may have deleted a key that the other site still has.
-	if settings.TableOf(t.topic.Config).Upserts() {
-		from = max(from, t.version.StartOffset(int32(n)))
-	} else {
-		from = max(from, t.firstRow(int32(n)))
-	}
-
+	from = max(from, t.firstRow(int32(n)))
 	to = min(to, t.version.NextOffset(int32(n)))
 	if from >= to {
 		return nil

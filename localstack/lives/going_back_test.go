@@ -272,7 +272,9 @@ func TestRowsThatThePromotedSitesRetentionHasTakenAreNamed(t *testing.T) {
 				isNamed := func() bool {
 					s.checkpoint()
 					remainder, err := restore.FindRemainder(s.ctx, s.to.Store, old)
-					s.must(err)
+					if s.must(err); len(remainder.RowsBack) > 0 {
+						s.failf("expected no rows to be back, found %q", remainder.RowsBack)
+					}
 					return slices.Contains(remainder.Deleted, "table rows")
 				}
 				if isNamed() {
