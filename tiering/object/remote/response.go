@@ -77,8 +77,8 @@ func (c *Connections) isStaticFile(r *http.Request, resp *http.Response) bool {
 		return strings.HasPrefix(kind, "text/html")
 	}
 
-	// A cache may strip an object's headers, and a store may give it such an ETag. Any two signs are enough.
-	mayBeNotice := strings.HasPrefix(kind, "text/") || strings.HasPrefix(kind, "application/json") || resp.ContentLength == 0
+	// A tool may have guessed an object's type, a cache may strip its headers, and a store may give it such an ETag. So it takes two signs.
+	mayBeNotice := kind != "" && !strings.Contains(kind, "octet-stream") || resp.ContentLength == 0
 	lacksID, hasFileETag := c.identified.Load(), fileETag.MatchString(resp.Header.Get("ETag"))
 	return resp.StatusCode/100 == 2 && (mayBeNotice && (lacksID || hasFileETag) || lacksID && hasFileETag)
 }

@@ -100,6 +100,12 @@ func TestANoticeOfAnyTypeIsNoObject(t *testing.T) {
 	if get(http.Header{"Content-Type": {"application/xhtml+xml"}, "Etag": {`"659f0a1b-19"`}}) == nil {
 		t.Error("expected a web server's file to count as an outage, once the store has sent a request id")
 	}
+
+	for kind, accepted := range map[string]bool{"application/xml": false, "application/problem+json": false, "binary/octet-stream": true, "": true} {
+		if err := get(http.Header{"Content-Type": {kind}, "Etag": {`"1234567"`}}); (err == nil) != accepted {
+			t.Errorf("the type %q: expected accepted = %t, found %v", kind, accepted, err)
+		}
+	}
 }
 
 func TestAWebServersEmptyFileIsNoObject(t *testing.T) {
