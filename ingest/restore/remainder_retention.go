@@ -3,6 +3,7 @@ package restore
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -127,11 +128,27 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 				to = min(to, now.firstStoredRow(int32(n)))
 			}
 			from := max(got.First, t.firstStoredRow(int32(n)))
-			if got.Outlives && t.rowsWithin(n, from, to) != nil {
+			if got.Outlives && (t.rowsWithin(n, from, to) != nil || hasOlderRows(ends, t, now)) {
 				names = append(names, "table "+t.topic.Name)
 				break
 			}
 		}
 	}
 	return names
+}
+
+// hasOlderRows tells that the promoted site's table has passed all copied rows of the old one, and has none that old.
+// Retention goes by timestamps, so it can take rows behind a partition's first one.
+func hasOlderRows(ends *Ends, old, now keptTable) bool {
+	if old.firstRows == nil || now.firstRows == nil || old.oldestRow == math.MinInt64 || old.oldestRow >= now.oldestRow {
+		return false
+	}
+
+	for n := range int32(len(old.logStarts)) {
+		copied := min(old.version.NextOffset(n), ends.of(partition.Key{Topic: old.topic.ID, Partition: n}).Offset)
+		if now.version.NextOffset(n) < copied {
+			return false
+		}
+	}
+	return true
 }

@@ -32,6 +32,8 @@ type keptTable struct {
 	unended map[int][]format.AbortedTransaction
 	// firstRows is what tables.Bucket.FirstRows returns, or nil if that is not known.
 	firstRows map[int32]int64
+	// oldestRow is what tables.Bucket.OldestRow returns. It is known only with firstRows.
+	oldestRow int64
 }
 
 // keptTables returns those of a plan, in the order of its topics.
@@ -116,7 +118,10 @@ func keptTablesWithRows(ctx context.Context, store object.Store, plan *Plan) ([]
 			return nil
 		}
 
-		list[i].firstRows, err = tables.Bucket{Store: store, Cluster: plan.Cluster}.FirstRows(ctx, topic, list[i].version)
+		bucket, t := tables.Bucket{Store: store, Cluster: plan.Cluster}, &list[i]
+		if t.oldestRow, err = bucket.OldestRow(ctx, topic, t.version); err == nil {
+			t.firstRows, err = bucket.FirstRows(ctx, topic, t.version)
+		}
 		if err != nil && !tables.Damaged(err) {
 			return fmt.Errorf("%s: %w", store, err)
 		}

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"testing"
 
@@ -234,5 +235,32 @@ func TestRowsThatAreLeftBehindDoNotCountAsDeletedToo(t *testing.T) {
 	left, deleted := rowsLeftBehind(ends, old, promoted), rowsDeletedSince(ends, old, promoted)
 	if len(left) != 1 || len(deleted) > 0 {
 		t.Errorf("expected rows that are only left behind, found %q, and as deleted %q", left, deleted)
+	}
+}
+
+// The first row is the youngest, as after a backfill.
+func TestRowsThatHaveExpiredBehindTheFirstCountAsDeleted(t *testing.T) {
+	topic := &metadata.Topic{Name: "t"}
+	ends := &Ends{Topics: map[string][]End{topic.ID.String(): {{Offset: 500, Outlives: true}}}}
+
+	table := func(oldest, next int64) keptTable {
+		v := &tables.Version{}
+		v.Next = []int64{next}
+		return keptTable{topic: topic, version: v, logStarts: []int64{0}, firstRows: map[int32]int64{0: 0}, oldestRow: oldest}
+	}
+
+	for name, c := range map[string]struct {
+		old, promoted keptTable
+		deleted       bool
+	}{
+		"the same rows":              {table(10, 500), table(10, 500), false},
+		"the older ones are gone":    {table(10, 500), table(20, 500), true},
+		"the old site has gone on":   {table(10, 900), table(20, 500), true},
+		"the table is behind":        {table(10, 500), table(20, 499), false},
+		"a manifest tells of no age": {table(math.MinInt64, 500), table(20, 500), false},
+	} {
+		if found := rowsDeletedSince(ends, []keptTable{c.old}, []keptTable{c.promoted}); (found != nil) != c.deleted {
+			t.Errorf("%s: expected deleted = %t, found %q", name, c.deleted, found)
+		}
 	}
 }

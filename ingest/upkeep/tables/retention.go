@@ -124,6 +124,15 @@ func (b Bucket) FirstRows(ctx context.Context, t *metadata.Topic, v *Version) (m
 	return first, nil
 }
 
+// OldestRow returns the least timestamp in a table's files, in microseconds. It is math.MinInt64 if a manifest does not say.
+func (b Bucket) OldestRow(ctx context.Context, t *metadata.Topic, v *Version) (int64, error) {
+	list, err := b.manifests(ctx, b.Prefix(t), v.Current())
+	if err != nil {
+		return math.MinInt64, err
+	}
+	return oldestTime(list...), nil
+}
+
 // deletedBefore returns the offsets below which a table that outlives its topic has to give up its rows.
 func (w *writer) deletedBefore(t *metadata.Topic, e *erasure) map[int32]int64 {
 	d := settings.DeletionsOf(t.Config)
