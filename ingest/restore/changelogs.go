@@ -35,7 +35,8 @@ func LostChangelogs(p *Plan) (names []string) {
 func warnOfChangelogs(p *Plan, o *Options) {
 	if names := LostChangelogs(p); len(names) > 0 {
 		o.Say("WARNING: the tables of these compacted topics are written again, without the earlier values that compaction has removed: %s. "+
-			"`thermocline table export` saves them from the former cluster's store. With %s=-1, a table is copied and restored with all its rows",
+			"`thermocline table export` saves them from the former cluster's store, until new brokers start on that. "+
+			"With %s=-1, a table is copied and restored with all its rows",
 			strings.Join(names, ", "), settings.TableRetention)
 	}
 }
