@@ -52,7 +52,9 @@ func (p *pair) place() place { return place{p.to.id, p.to.partition} }
 func (m *mirror) copyRecords(ctx context.Context, s *survey, until time.Time, follow bool) {
 	m.warnOfExpired(s.pairs)
 
-	if m.backlogFirst {
+	// New records wait for one round at most, since the source may drop their tombstones.
+	m.backlogsTurn = m.favorsBacklog && !m.backlogsTurn
+	if m.backlogsTurn {
 		m.owed.postponeNewRecords(s.pairs)
 	}
 

@@ -57,9 +57,9 @@ type mirror struct {
 	commitTime     time.Duration
 	// acceptLoss leaves out the checks of what applications would get after a cut-over.
 	acceptLoss bool
-	// owed is that of the present run. With backlogFirst, nothing else is copied while some of it is left.
-	owed         backlog
-	backlogFirst bool
+	// owed is that of the present run. With favorsBacklog, every other round copies nothing else while some of it is left.
+	owed                        backlog
+	favorsBacklog, backlogsTurn bool
 	// assigned is nil except in a cut-over.
 	assigned assignments
 	// sawTopics tells that the source has shown any to this run.
@@ -225,7 +225,7 @@ func (m *mirror) follow(ctx context.Context) error {
 
 // catchUp mirrors what the source has now.
 func (m *mirror) catchUp(ctx context.Context) error {
-	m.backlogFirst = true
+	m.favorsBacklog = true
 	r, err := m.run(ctx, false, (*round).hasFirstBacklog)
 	switch {
 	case err != nil:

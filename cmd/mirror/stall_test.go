@@ -208,7 +208,7 @@ func TestOnceEndsAlthoughProducersAreFaster(t *testing.T) {
 }
 
 // Partition 0 has stalled within the first backlog. Partition 1 was empty then, and has got a record since.
-func TestOnceCopiesNoNewRecordsWhileSomeOfItsBacklogIsLeft(t *testing.T) {
+func TestOncePostponesNewRecordsForOneRoundWhileSomeOfItsBacklogIsLeft(t *testing.T) {
 	for stalledAt, postponed := range map[int64]bool{4: true, 5: false} {
 		var asked sync.Map
 		source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
@@ -226,7 +226,7 @@ func TestOnceCopiesNoNewRecordsWhileSomeOfItsBacklogIsLeft(t *testing.T) {
 		}
 
 		m := newTestMirror(t, source, source, "t", ".*")
-		m.owed, m.backlogFirst = backlog{}, true
+		m.owed, m.favorsBacklog = backlog{}, true
 		m.owed.update(s.pairs)
 
 		s.pairs[1].from.end = 1
@@ -237,6 +237,12 @@ func TestOnceCopiesNoNewRecordsWhileSomeOfItsBacklogIsLeft(t *testing.T) {
 
 		if s.noteStalled(); strings.Contains(fmt.Sprint(s.first()), "t/1: the source sends nothing") && postponed {
 			t.Errorf("expected no trouble with a postponed partition, found %v", s.first())
+		}
+
+		s.pairs[1].postponed = false // Each survey makes new pairs.
+		m.copyRecords(t.Context(), s, time.Time{}, false)
+		if _, fetched := asked.Load(int32(1)); !fetched {
+			t.Errorf("at offset %d: expected the next round to ask for the new record", stalledAt)
 		}
 	}
 }
