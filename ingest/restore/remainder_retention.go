@@ -137,16 +137,17 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 	return names
 }
 
-// hasOlderRows tells that the promoted site's table has passed all copied rows of the old one, and has none that old.
+// hasOlderRows tells that the promoted site's table has passed all rows of the old one, and has none that old.
 // Retention goes by timestamps, so it can take rows behind a partition's first one.
+// Of an old table that goes beyond the copy it tells nothing: its oldest row may never have been copied.
 func hasOlderRows(ends *Ends, old, now keptTable) bool {
 	if old.firstRows == nil || now.firstRows == nil || old.oldestRow == math.MinInt64 || old.oldestRow >= now.oldestRow {
 		return false
 	}
 
 	for n := range int32(len(old.logStarts)) {
-		copied := min(old.version.NextOffset(n), ends.of(partition.Key{Topic: old.topic.ID, Partition: n}).Offset)
-		if now.version.NextOffset(n) < copied {
+		copied := ends.of(partition.Key{Topic: old.topic.ID, Partition: n}).Offset
+		if old.version.NextOffset(n) > min(copied, now.version.NextOffset(n)) {
 			return false
 		}
 	}

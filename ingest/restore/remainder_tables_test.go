@@ -255,7 +255,7 @@ func TestRowsThatHaveExpiredBehindTheFirstCountAsDeleted(t *testing.T) {
 	}{
 		"the same rows":              {table(10, 500), table(10, 500), false},
 		"the older ones are gone":    {table(10, 500), table(20, 500), true},
-		"the old site has gone on":   {table(10, 900), table(20, 500), true},
+		"the old site has gone on":   {table(10, 501), table(20, 900), false},
 		"the table is behind":        {table(10, 500), table(20, 499), false},
 		"a manifest tells of no age": {table(math.MinInt64, 500), table(20, 500), false},
 	} {
