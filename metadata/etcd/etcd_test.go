@@ -173,6 +173,44 @@ func TestContractInProcess(t *testing.T) {
 	})
 }
 
+// An etcd in the process can respond before another goroutine has had its turn, such as the one that cancels a call.
+func TestAClosedStoreSendsNothingToAnEtcdInTheProcess(t *testing.T) {
+	t.Parallel()
+	srv := server(t, filepath.Join(t.TempDir(), "etcd"), "")
+	t.Cleanup(closing(t, srv))
+
+	client, sent := clientv3.NewCtxClient(t.Context()), &countedKV{KV: srv.Client().KV}
+	client.KV = sent
+
+	s := etcd.New(client, etcd.Config{Prefix: "/closed"})
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	_, getErr := s.Get(t.Context(), "k")
+	_, commitErr := s.Commit(t.Context(), metadata.Txn{Writes: []metadata.Write{{Key: "k"}}})
+	if !errors.Is(getErr, metadata.ErrClosed) || !errors.Is(commitErr, metadata.ErrClosed) || sent.calls.Load() > 0 {
+		t.Errorf("expected two refusals and no call, found %v, %v and %d calls", getErr, commitErr, sent.calls.Load())
+	}
+}
+
+type countedKV struct {
+	clientv3.KV
+	calls atomic.Int32
+}
+
+// Get implements clientv3.KV.
+func (c *countedKV) Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	c.calls.Add(1)
+	return c.KV.Get(ctx, key, opts...)
+}
+
+// Txn implements clientv3.KV.
+func (c *countedKV) Txn(ctx context.Context) clientv3.Txn {
+	c.calls.Add(1)
+	return c.KV.Txn(ctx)
+}
+
 func harness(t *testing.T, srv *embedded.Server, s *etcd.Store, outage func(bool)) storetest.Harness {
 	client := srv.Client()
 	return storetest.Harness{

@@ -242,6 +242,10 @@ func (f *failover) try(ctx context.Context, r *route, c call) (err error) {
 
 // repeatable makes a call that does no harm if it is made twice: again on each new route.
 func (s *Store) repeatable(parent context.Context, c call) error {
+	if err := s.ctx.Err(); err != nil { // bound cancels in another goroutine, which a quick etcd can overtake.
+		return err
+	}
+
 	ctx, cancel := s.bound(parent)
 	defer cancel()
 	for {
@@ -255,6 +259,10 @@ func (s *Store) repeatable(parent context.Context, c call) error {
 // once makes a call that may have taken effect although it has failed. So it first makes sure
 // that the member responds, where there is a choice.
 func (s *Store) once(parent context.Context, c call) error {
+	if err := s.ctx.Err(); err != nil {
+		return err
+	}
+
 	ctx, cancel := s.bound(parent)
 	defer cancel()
 
