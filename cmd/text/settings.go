@@ -26,6 +26,9 @@ type File struct {
 // maxFileBytes is far more than settings or certificates take. It ends the reading of a wrong or endless file.
 const maxFileBytes = 16 << 20
 
+// maxSettings bounds the time that a wrong file of short lines takes.
+const maxSettings = 100_000
+
 // ReadFile is os.ReadFile for a file of settings or certificates that a user has named.
 func ReadFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
@@ -66,6 +69,9 @@ func (f File) Properties() ([]Setting, error) {
 		first := i
 		if line := strings.TrimSpace(lines[i]); line == "" || line[0] == '#' || line[0] == '!' {
 			continue
+		}
+		if len(out) == maxSettings {
+			return nil, fmt.Errorf("expected at most %d settings, found another on line %d: is it the right file?", maxSettings, first+1)
 		}
 		for i+1 < len(lines) && (len(lines[i])-len(strings.TrimRight(lines[i], `\`)))%2 == 1 {
 			i++

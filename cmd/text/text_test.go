@@ -37,6 +37,17 @@ func TestReadFileHasALimit(t *testing.T) {
 	}
 }
 
+func TestPropertiesHaveALimit(t *testing.T) {
+	full := strings.Repeat("a=b\n", maxSettings)
+
+	if settings, err := (File{Text: full + "# comment\n"}).Properties(); err != nil || len(settings) != maxSettings {
+		t.Errorf("at the limit: expected all settings, found %d and %v", len(settings), err)
+	}
+	if _, err := (File{Text: full + "a=b\n"}).Properties(); err == nil || !strings.Contains(err.Error(), "line 100001") {
+		t.Errorf("past the limit: expected a refusal, found %v", err)
+	}
+}
+
 func TestNormalize(t *testing.T) {
 	for name, raw := range map[string]string{
 		"UTF-16":               "\xff\xfea\x00\r\x00\n\x00b\x00",
