@@ -110,11 +110,15 @@ func groupNames(groups []group) string {
 
 // checkAlterRight fails without the right on the cluster that copies and markers take.
 func (c *cluster) checkAlterRight(ctx context.Context) error {
-	allowed, err := c.allows(ctx, kadm.OpAlter)
-	if err == nil && !allowed {
-		return lacksInTarget(kadm.OpAlter)
+	if allowed, err := c.allows(ctx, kadm.OpAlter); err != nil || allowed {
+		return err
 	}
-	return err
+
+	// A user who may not describe the cluster is told none of its rights there.
+	if allowed, err := c.allows(ctx, kadm.OpDescribe); err == nil && !allowed {
+		return lacksInTarget("ALTER or DESCRIBE")
+	}
+	return lacksInTarget(kadm.OpAlter)
 }
 
 // allows tells whether the user has a right on the cluster.

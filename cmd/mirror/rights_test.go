@@ -24,7 +24,8 @@ func TestARightThatWasNeverGrantedIsNamed(t *testing.T) {
 		"topic t: the target's user lacks [ALTER_CONFIGS]": {kadm.NewACLs().Topics("t"), []kadm.ACLOperation{kadm.OpRead, kadm.OpWrite}, true},
 		"topic t: the target's user lacks [READ]":          {kadm.NewACLs().Topics("t"), []kadm.ACLOperation{kadm.OpWrite, kadm.OpAlterConfigs}, true},
 		`group "g": the target's user lacks READ`:          {kadm.NewACLs().Groups("g"), []kadm.ACLOperation{kadm.OpDescribeConfigs}, false},
-		"the cluster: the target's user lacks ALTER":       {kadm.NewACLs().Clusters(), []kadm.ACLOperation{kadm.OpDescribeConfigs}, true},
+		"the cluster: the target's user lacks ALTER on":    {kadm.NewACLs().Clusters(), []kadm.ACLOperation{kadm.OpDescribe}, true},
+		"the target's user lacks ALTER or DESCRIBE":        {kadm.NewACLs().Clusters(), []kadm.ACLOperation{kadm.OpDescribeConfigs}, true},
 	} {
 		target := startBrokerWith(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
 		must(t, newTestMirror(t, source, target, "t", "g").catchUp(t.Context()))
