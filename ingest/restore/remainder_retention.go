@@ -120,6 +120,8 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 
 	for _, t := range old {
 		now := present[t.topic.ID]
+		hasOlder := hasOlderRows(ends, t, now)
+
 		for n := range t.logStarts {
 			got := ends.of(partition.Key{Topic: t.topic.ID, Partition: int32(n)})
 
@@ -128,7 +130,7 @@ func rowsDeletedSince(ends *Ends, old, promoted []keptTable) (names []string) {
 				to = min(to, now.firstStoredRow(int32(n)))
 			}
 			from := max(got.First, t.firstStoredRow(int32(n)))
-			if got.Outlives && (t.rowsWithin(n, from, to) != nil || hasOlderRows(ends, t, now)) {
+			if got.Outlives && (t.rowsWithin(n, from, to) != nil || hasOlder) {
 				names = append(names, "table "+t.topic.Name)
 				break
 			}
