@@ -193,7 +193,8 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	}
 
 	report := reportOf(plan, partitions, began)
-	report.Lossless = len(plan.Gaps) == 0
+	report.hasAllRecords = len(plan.Gaps) == 0
+	report.Lossless = report.hasAllRecords && len(report.Changelogs) == 0
 	if err := p.print(cmd, report); err != nil {
 		return err
 	}
@@ -202,10 +203,10 @@ func (p *promoting) runPlanned(cmd *cobra.Command, promotion *restore.Promotion)
 	warnOfSnapshots(plan.Topics, promotion.Say)
 
 	outcome := "and nothing was lost"
-	if !report.Lossless {
+	if !report.hasAllRecords {
 		outcome = "with gaps"
-	} else if names := restore.LostChangelogs(plan); len(names) > 0 {
-		outcome = "with all records. Only the old store has the earlier rows of the tables " + strings.Join(names, ", ")
+	} else if !report.Lossless {
+		outcome = "with all records. Only the old store has the earlier rows of the tables " + strings.Join(report.Changelogs, ", ")
 	}
 	promotion.Say("The copy is promoted, %s. Start the brokers here, unless they wait already. Then point the clients here, and stop the old brokers.", outcome)
 	promotion.Say("Do that without delay: clients stay with the old brokers until those stop. A consumer that comes after its session has ended here (45 s by default) repeats the records since its last commit.")

@@ -48,9 +48,9 @@ type siteWithARecord struct {
 	stop           func(*testing.T)
 }
 
-func startSiteWithARecord(t *testing.T) siteWithARecord {
+func startSiteWithARecord(t *testing.T, flags ...string) siteWithARecord {
 	dir, port := t.TempDir(), devPorts(t)
-	s := devProcess(t, dir, port, "--brokers", "1")
+	s := devProcess(t, dir, port, append(flags, "--brokers", "1")...)
 	s.waitReady(t)
 
 	secret, err := os.ReadFile(filepath.Join(dir, "data", "s3-secret"))
@@ -111,6 +111,14 @@ func TestACopyIsNotPromotedInAStoreThatBrokersRefuse(t *testing.T) {
 	defer noDeletes.Close()
 	fit := "minio://" + noDeletes.Listener.Addr().String() + "/thermocline/fit"
 	mustCLI(t, "", "store", "copy", "--from", unfit, "--to", fit)
+
+	noWrites := httptest.NewServer(habits.New(site.server, habits.Habits{Denied: []string{"PUT"}}))
+	defer noWrites.Close()
+	readOnly := "minio://" + noWrites.Listener.Addr().String() + "/thermocline/fit"
+	if _, err := execute(t, "", "promote", "--store", readOnly, "--force"); err == nil || !strings.Contains(err.Error(), "with keys that may write") {
+		t.Errorf("expected a refusal that names the keys, found %v", err)
+	}
+
 	mustCLI(t, "", "promote", "--store", fit, "--force")
 }
 

@@ -151,7 +151,7 @@ func TestOffsetsAreCalledRecordsOnlyBeforeAnySkip(t *testing.T) {
 
 func TestAGroupsOffsetIsCalledLostOnlyAfterALoss(t *testing.T) {
 	for lossless, words := range map[bool]string{false: "which is lost", true: "which was beyond the end of the log"} {
-		report := returning{Lossless: lossless, Offsets: []group.CutOffset{{Group: "g", Topic: "t", From: 9, To: 5}}}
+		report := returning{Lossless: lossless, hasAllRecords: lossless, Offsets: []group.CutOffset{{Group: "g", Topic: "t", From: 9, To: 5}}}
 
 		var out strings.Builder
 		if err := report.table(&out, true); err != nil || !strings.Contains(out.String(), words) {
@@ -174,5 +174,24 @@ func TestADryRunAndAPromotionBothWarnOfSnapshots(t *testing.T) {
 		if err := executeSaying(t.Context(), &said, "promote", "--store", copied, how); err != nil || !strings.Contains(said.String(), "time travel begins anew") {
 			t.Errorf("%s: expected a warning, found %v and %s", how, err, &said)
 		}
+	}
+}
+
+func TestAPlannedPromotionIsNotLosslessWithoutATablesHistory(t *testing.T) {
+	site := startSiteWithARecord(t, "--set", "log.cleaner.backoff.ms=500", "--set", "restore.age.ms=1000")
+	copied := "file://" + t.TempDir()
+	defer site.stop(t)
+
+	mustCLI(t, "", "topic", "create", "keys", "-p", "1", "-b", site.broker, "-c", settings.TableValues+"=text", "-c", "cleanup.policy=compact", "-c", "max.compaction.lag.ms=1000")
+	mustCLI(t, "old\nnew\n", "produce", "keys", "--key", "k", "-q", "-b", site.broker)
+	mustCLI(t, "", "topic", "roll", "keys", "--wait", "-b", site.broker)
+	checkpointWith(t, site.bucket, site.broker, "keys", "new\n")
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+
+	out := mustCLI(t, "", "promote", "--store", copied, "--planned", "--old-store", site.bucket, "-o", "json")
+
+	var report returning
+	if err := json.Unmarshal([]byte(out), &report); err != nil || report.Lossless || strings.Join(report.Changelogs, ",") != "keys" {
+		t.Errorf("expected the table keys as a loss, found %v and %s", err, out)
 	}
 }

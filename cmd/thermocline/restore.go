@@ -289,7 +289,11 @@ type returning struct {
 	// Skipped is how many offsets each partition skips. Lossless: the cluster had closed, and all of it returns.
 	Skipped  int64 `json:"skipped_offsets,omitempty"`
 	Lossless bool  `json:"lossless,omitempty"`
+	// Changelogs are the tables of compacted topics that return without their earlier rows.
+	Changelogs []string `json:"tables_without_history,omitempty"`
 
+	// hasAllRecords is Lossless for the topics alone.
+	hasAllRecords bool
 	// counted heads the column that says how long each partition is, unless that is RECORDS.
 	counted string
 	// hasMirrors tells that some topics keep their source's offsets.
@@ -326,6 +330,7 @@ func reportOf(plan *restore.Plan, list []restore.Returning, began time.Time) *re
 		Cluster: plan.Cluster, AsOfUnixMilli: plan.Cut.UnixMilli, UploadedUnixMilli: plan.Uploaded.UnixMilli(), Partitions: list, Offsets: plan.Offsets,
 		Gaps: plan.Gaps, GroupsAsOfUnixMilli: plan.GroupsAsOf.UnixMilli(), CompleteUntilUnixMilli: plan.CompleteUntil.UnixMilli(),
 		Seconds: time.Since(began).Seconds(), hasMirrors: slices.ContainsFunc(plan.Topics, (*metadata.Topic).Mirrored),
+		Changelogs: restore.LostChangelogs(plan),
 	}
 }
 
@@ -340,9 +345,12 @@ func (r *returning) incomplete(done, remedy string) error {
 
 func (r *returning) table(out io.Writer, all bool) error {
 	cli.Field(out, "cluster", r.Cluster)
-	if r.Lossless {
+	switch {
+	case r.Lossless:
 		cli.Field(out, "lost", "nothing that was acknowledged")
-	} else {
+	case r.hasAllRecords:
+		cli.Field(out, "lost", "no record, but the earlier rows of the tables "+strings.Join(r.Changelogs, ", "))
+	default:
 		r.times(out)
 	}
 	if r.Skipped > 0 {
@@ -397,7 +405,7 @@ func (r *returning) partitions(out io.Writer, all bool) error {
 	}
 
 	why := "is lost"
-	if r.Lossless {
+	if r.hasAllRecords {
 		why = "was beyond the end of the log"
 	}
 	for _, o := range r.Offsets {
