@@ -88,7 +88,10 @@ func (r *round) done() bool { return r.whole && len(r.mirrors) == 0 }
 
 // hasFirstBacklog tells that the target has all that the run first found. If producers are faster than the mirror, no round is whole.
 func (r *round) hasFirstBacklog() bool {
-	return r.whole || !r.catchingUp && !r.grown && len(r.first()) == 0
+	// Compaction may have removed values that the run first found. Only the newer ones, beyond those ends, bring their keys.
+	mayLackKeys := slices.ContainsFunc(r.pairs, func(p *pair) bool { return p.compacted && p.lag() > 0 })
+
+	return r.whole || !r.catchingUp && !r.grown && !mayLackKeys && len(r.first()) == 0
 }
 
 func (s *survey) lag() (sum int64) {
@@ -135,6 +138,7 @@ func (m *mirror) round(ctx context.Context, follow bool) *round {
 	for _, dispute := range s.disputes {
 		m.say.once("warning: the cut-over will refuse: %v", dispute)
 	}
+	m.checkHidden(ctx, s)
 	r.grown = m.followTopics(ctx, s)
 	if len(s.pairs) > 0 {
 		if len(m.trend) == 0 {

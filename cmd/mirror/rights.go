@@ -175,11 +175,20 @@ func (c *cluster) checkTopicRights(ctx context.Context, list *troubles, topics [
 
 // checkDescribeRight fails if the target hides a topic from the user, so that no survey would ever find it.
 func (c *cluster) checkDescribeRight(ctx context.Context, topic string) error {
-	listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), topic)
-	if errors.Is(cmp.Or(err, listed.Error()), kerr.TopicAuthorizationFailed) {
+	hidden, err := c.hides(ctx, topic)
+	if hidden {
 		return lacksInTarget(kadm.OpDescribe)
 	}
 	return err
+}
+
+// hides tells that the user may not describe a topic, whether or not that exists.
+func (c *cluster) hides(ctx context.Context, topic string) (bool, error) {
+	listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), topic)
+	if errors.Is(cmp.Or(err, listed.Error()), kerr.TopicAuthorizationFailed) {
+		return true, nil
+	}
+	return false, err
 }
 
 // topicConfigs returns the settings of topics. If one is denied, kadm fails for all of them and names none, so each is then asked for.

@@ -68,6 +68,29 @@ func TestTheTopicWhoseSettingsAreDeniedIsNamed(t *testing.T) {
 	}
 }
 
+func TestACopiedTopicThatIsHiddenFailsARunAndADeletedOneWarns(t *testing.T) {
+	t.Parallel()
+	source := startBrokerWith(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+	_, err := source.CreateTopics(t.Context(), 1, 1, nil, "kept", "deleted", "hidden")
+	must(t, err)
+
+	var said strings.Builder
+	m := newTestMirror(t, source, startBroker(t), "kept|deleted|hidden", "g")
+	m.say.out = &said
+	must(t, m.catchUp(t.Context()))
+
+	_, err = source.DeleteTopic(t.Context(), "deleted")
+	must(t, err)
+	if err := m.catchUp(t.Context()); err != nil || !strings.Contains(said.String(), "topic deleted: it is gone") {
+		t.Errorf("expected only a warning, found %v and %s", err, &said)
+	}
+
+	allowOnly(t, source, kadm.NewACLs().Topics("hidden"), kadm.OpDescribeConfigs)
+	if err := m.catchUp(t.Context()); !strings.Contains(fmt.Sprint(err), "topic hidden: it is gone in the source, or hidden from its user: grant") {
+		t.Errorf("expected a failure that names the right, found %v", err)
+	}
+}
+
 // The right may have been granted meanwhile. The step has failed all the same.
 func TestARefusalStaysAFailureIfNoRightIsLacking(t *testing.T) {
 	t.Parallel()

@@ -109,12 +109,12 @@ func TestOnceEndsWithLastingTroubleAlthoughProducersWrite(t *testing.T) {
 func TestOnceEndsWithTheRoundAfterItsFirstBacklog(t *testing.T) {
 	owed := backlog{}
 	for i, c := range []struct {
-		copied      int64
-		grown, ends bool
-		trouble     error
-	}{{copied: 5}, {copied: 10}, {copied: 15, grown: true}, {copied: 20, trouble: errUnanswered}, {copied: 25, ends: true}} {
+		copied                 int64
+		grown, compacted, ends bool
+		trouble                error
+	}{{copied: 5}, {copied: 10}, {copied: 15, grown: true}, {copied: 20, trouble: errUnanswered}, {copied: 25, ends: true}, {copied: 30, compacted: true}} {
 		r := &round{grown: c.grown}
-		r.pairs = []*pair{{from: log{end: int64(10 + 20*i)}, to: log{end: c.copied}}}
+		r.pairs = []*pair{{from: log{end: int64(10 + 20*i)}, to: log{end: c.copied}, compacted: c.compacted}}
 		r.add(c.trouble, "a group")
 		r.catchingUp = owed.update(r.pairs)
 
