@@ -56,6 +56,25 @@ func TestTheCopierMissesEachEntryOfTheSchemaLog(t *testing.T) {
 	}
 }
 
+// No checkpoint refers to it yet, and no later segment shows the hole.
+func TestTheCopierMissesTheNewestSegment(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.must(s.round(restore.CopyOptions{}))
+		before := keysIn(s.bucket, "segments/")
+		s.upload(1)
+
+		newest := slices.DeleteFunc(keysIn(s.bucket, "segments/"), func(key string) bool { return slices.Contains(before, key) })[0]
+		intact := s.bucket.read(newest)
+		harms["truncated"](s.bucket, newest, nil)
+		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, newest)
+
+		s.bucket.write(newest, intact)
+		if s.must(s.round(restore.CopyOptions{})); !slices.Contains(s.to.Keys(), newest) {
+			s.failf("expected %s to be copied once it is back", newest)
+		}
+	})
+}
+
 func TestADamagedSchemaInTheCopyIsNotBlamedOnTheSource(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.useRegistry(true)

@@ -40,6 +40,8 @@ type segment struct {
 	size int64
 	// last is its last Raft index once it is in the copy. It stays 0 for one that is merged, gone or damaged.
 	last uint64
+	// unread tells that it was gone or damaged.
+	unread bool
 }
 
 // copySegments copies the segments that were uploaded since the last round, and advances the round's point.
@@ -285,7 +287,7 @@ func (r *round) copySegment(ctx context.Context, s *segment) error {
 	}
 
 	// A lost one may have been an orphan. That shows when the shard's segments are put in a row.
-	if errors.Is(err, ErrLoss) {
+	if s.unread = errors.Is(err, ErrLoss); s.unread {
 		return r.checkKept(ctx, r.next.Checkpoint)
 	}
 	if errors.Is(err, errUnwanted) || err == nil && info.Merged {
@@ -377,6 +379,10 @@ func (r *round) advance(ctx context.Context, t *tail) error {
 		since = tiered
 	}
 
+	if err := r.checkLastSegments(ctx, t, end); err != nil {
+		return err
+	}
+
 	if since > r.next.Shards[t.shard].Index {
 		r.apart = true
 		newest := r.newest()
@@ -386,6 +392,27 @@ func (r *round) advance(ctx context.Context, t *tail) error {
 	reach := r.next.Shards[t.shard]
 	reach.Index, reach.Listed = end, t.listed
 	r.next.Shards[t.shard] = reach
+	return nil
+}
+
+// checkLastSegments fails for an unread segment beyond a Raft index. No later one shows that hole, and no round would ask for it again.
+// One that the source no longer lists was an orphan, and has been deleted.
+func (r *round) checkLastSegments(ctx context.Context, t *tail, end uint64) error {
+	for _, s := range t.segments {
+		if !s.unread || s.name.Number <= end {
+			continue
+		}
+
+		key := r.key(s.name.Key())
+		for _, err := range listing(ctx, r.o.From, key) {
+			if err == nil {
+				err = r.accept(fmt.Errorf("%w: %s is missing or damaged", ErrLoss, key))
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
 	return nil
 }
 
