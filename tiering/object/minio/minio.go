@@ -166,10 +166,14 @@ func (c *client) CreateBucket(ctx context.Context) error {
 // failed makes a remote.Failure of an answer, and leaves other errors alone.
 func failed(err error) error {
 	var answer minio.ErrorResponse
-	if errors.As(err, &answer) {
-		return &remote.Failure{Status: answer.StatusCode, Code: answer.Code, Err: errors.New(answer.Message)}
+	if !errors.As(err, &answer) {
+		return err
 	}
-	return err
+
+	if strings.HasPrefix(strings.TrimSpace(answer.Message), "<") { // minio-go passes a proxy's page on as the message.
+		answer.Message = http.StatusText(answer.StatusCode)
+	}
+	return &remote.Failure{Status: answer.StatusCode, Code: answer.Code, Err: errors.New(answer.Message)}
 }
 
 func crcHeader(crc uint32) string {

@@ -105,7 +105,7 @@ func (f *Failure) kind() error {
 		return object.ErrRange
 	case 401, 403:
 		return object.ErrDenied
-	case 408, 425, 429:
+	case 407, 408, 425, 429: // Only a proxy sends 407.
 		return object.ErrUnavailable
 	case 501, 505:
 		return object.ErrRefused

@@ -530,7 +530,7 @@ func TestKinds(t *testing.T) {
 		object.ErrRefused:  {{Status: 400}, {Status: 409, Code: "ObjectParentIsFile"}, {Status: 501, Code: "NotImplemented"}, {Status: 301, Code: "PermanentRedirect"}},
 		object.ErrFull: {{Status: 400, Code: "XMinioAdminBucketQuotaExceeded"}, {Status: 507}, {Code: "XMinioStorageFull"}, {Status: 403, Code: "QuotaExceeded"},
 			{Status: 403, Code: "AccessDenied", Err: errors.New("Forbidden: Bucket size quota is reached")}},
-		object.ErrUnavailable: {{Status: 409, Code: "ExistingObjectIsDirectory"}, {Status: 429, Code: "QuotaExceeded"}, {Status: 503}, {Status: 500}, {Status: 429}, {Status: 408}, {Status: 400, Code: "RequestTimeout"}, {Status: 409, Code: "ConditionalRequestConflict"}, {Code: "SlowDown"}},
+		object.ErrUnavailable: {{Status: 409, Code: "ExistingObjectIsDirectory"}, {Status: 429, Code: "QuotaExceeded"}, {Status: 503}, {Status: 500}, {Status: 429}, {Status: 407}, {Status: 408}, {Status: 400, Code: "RequestTimeout"}, {Status: 409, Code: "ConditionalRequestConflict"}, {Code: "SlowDown"}},
 	} {
 		for _, f := range failures {
 			if got := f.kind(); got != want {

@@ -61,6 +61,32 @@ func TestOnlyTheStoreSaysThatAnObjectIsMissing(t *testing.T) {
 	}
 }
 
+func TestAProxysPageStaysOutOfTheError(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "key")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusProxyAuthRequired)
+		_, _ = io.WriteString(w, "<html><h1>Log in</h1></html>")
+	}))
+	defer server.Close()
+
+	for _, url := range []string{"s3://bucket?region=r&endpoint=" + server.URL, "minio://" + server.Listener.Addr().String() + "/bucket?region=r"} {
+		store, err := Open(t.Context(), url, object.Options{Attempts: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		err = store.List(t.Context(), "", "", func(object.Info) bool { return true })
+		if !errors.Is(err, object.ErrUnavailable) || strings.Contains(err.Error(), "<h1>") {
+			t.Errorf("%s: expected an outage without the page, found %v", store, err)
+		}
+		if err := object.Close(store); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // A balancer takes turns between the store and a proxy whose store is down.
 func TestAnObjectThatTheStoreHasJustDeliveredIsNotMissing(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "key")
