@@ -25,7 +25,7 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 		return err
 	}
 	if promotion.Old == nil {
-		return nil
+		return checkNoGaps(ctx, promotion)
 	}
 
 	// A cache would hide what the old site has uploaded last. The check writes, as the fence has.
@@ -63,6 +63,23 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 		warnOfEarlierSite(promotion)
 	}
 	return nil
+}
+
+// checkNoGaps names what a promoted store has lost. The run that promoted it may have been cut off before its report.
+func checkNoGaps(ctx context.Context, promotion *restore.Promotion) error {
+	plan, err := restore.Look(ctx, restore.Options{Store: promotion.Copy})
+	if err != nil {
+		return err
+	}
+	report, err := newReturning(ctx, plan, promotion.Copy)
+	if err != nil {
+		return err
+	}
+
+	for _, g := range report.Gaps {
+		promotion.Say("GAP  %s", g)
+	}
+	return report.incomplete("is promoted", "put them back under the same keys")
 }
 
 // warnOfEarlierSite keeps the fence of the first of three sites from passing for that of the second.

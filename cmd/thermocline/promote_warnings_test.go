@@ -7,6 +7,8 @@ import (
 	"errors"
 	"io"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -132,6 +134,27 @@ func TestASuddenPromotionSaysWhatItsTableDoesNot(t *testing.T) {
 		if !strings.Contains(said.String(), words) {
 			t.Errorf("expected %q, found %s", words, &said)
 		}
+	}
+}
+
+// The first run may have been killed before its report.
+func TestASecondRunOfAPromotionNamesItsGaps(t *testing.T) {
+	copied := copyOfACluster(t)
+	promoting := []string{"promote", "--store", "file://" + copied, "--force"}
+	mustCLI(t, "", promoting...)
+	mustCLI(t, "", promoting...)
+
+	segments, err := filepath.Glob(filepath.Join(copied, "*", "segments", "*", "*"))
+	for _, path := range segments {
+		err = errors.Join(err, os.Remove(path))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var said strings.Builder
+	if err := executeSaying(t.Context(), &said, promoting...); err == nil || !strings.Contains(said.String(), "GAP  flights/0") {
+		t.Errorf("expected a failure that names the gap, found %v and %s", err, &said)
 	}
 }
 
