@@ -84,7 +84,8 @@ func serveConfigs(p *people) (configCluster, *kgo.Broker) {
 	must(p, err)
 	go func() { _ = server.Serve(l, wire.Listener{}) }() // It ends with Close.
 
-	client, err := kgo.NewClient(kgo.SeedBrokers(l.Addr().String()), kgo.ClientID("thermocline-cli"), kgo.DisableClientMetrics())
+	// This cluster cannot respond to Metadata, which the client would send by itself after five minutes.
+	client, err := kgo.NewClient(kgo.SeedBrokers(l.Addr().String()), kgo.ClientID("thermocline-cli"), kgo.DisableClientMetrics(), kgo.MetadataMaxAge(time.Hour))
 	must(p, err)
 	p.Cleanup(func() {
 		client.Close()
