@@ -217,7 +217,7 @@ func tableNotes(p *Plan, o *Options, ends map[*metadata.Topic][]int64) (map[*met
 		return nil, err
 	}
 
-	note := tables.Restored{From: was.Restored.Cut, Unplanned: p.notClosed != nil}
+	note := tables.Restored{From: was.Restored.Cut, At: p.Cut.UnixMilli, Unplanned: p.notClosed != nil}
 	if !o.To.IsZero() {
 		note.To = p.Cut.UnixMilli
 	}

@@ -329,6 +329,9 @@ func (c *change) commitRemoval(ctx context.Context, since int64, reclaim bool) e
 	if c.policy == keep {
 		kept = c.w.snapshotAge(c.config)
 	}
+	if c.erasure.RolledBack != 0 {
+		kept = max(kept, c.w.restorable())
+	}
 	if reclaim {
 		kept = min(kept, c.reclaimDelay())
 	}

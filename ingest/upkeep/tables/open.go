@@ -72,6 +72,7 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 
 	if v.Mode != wanted.Mode {
 		c := w.beginEmpty(t, v)
+		c.keepPast(restored && v.Outlives)
 		return c, c.commitRemoval(ctx, w.now().UnixMilli(), false)
 	}
 
@@ -144,10 +145,20 @@ func padded(offsets []int64, partitions int) []int64 {
 // restart commits an empty table in the place of one from before a restore. It has another UUID and no ancestors,
 // so that incremental readers stop instead of getting the whole topic again.
 func (c *change) restart(ctx context.Context, t *metadata.Topic) error {
+	outlived := c.offsets.Outlives
+
 	c.table.UUID = uuid.NewString()
 	c.table.Snapshots = nil
 	c.offsets, c.source = c.w.noOffsets(t), nil
 	delete(c.table.Properties, sourceProperty)
 	c.erasure = erasure{ByDefault: c.erasure.ByDefault}
+	c.keepPast(outlived)
 	return c.commitRemoval(ctx, c.w.now().UnixMilli(), false)
+}
+
+// keepPast lets the versions from before a restore stay, if they have outlived their topic. Another restore may want their rows.
+func (c *change) keepPast(outlived bool) {
+	if outlived {
+		c.erasure.RolledBack = c.table.Version
+	}
 }

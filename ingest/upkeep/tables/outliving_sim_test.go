@@ -272,7 +272,7 @@ func (s *outliving) restoreTo(m moment) {
 	}
 	s.configure(config)
 
-	restored := Restored{From: from, To: m.at.UnixMilli(), Ends: m.ends, Deletions: settings.DeletionsOf(m.config)}
+	restored := Restored{From: from, To: m.at.UnixMilli(), At: m.at.UnixMilli(), Ends: m.ends, Deletions: settings.DeletionsOf(m.config)}
 	if s.bug == endsTooHigh {
 		restored = Restored{From: from, Ends: []int64{old.end(0), old.end(1)}}
 	}

@@ -25,6 +25,8 @@ type Restored struct {
 	From uint64 `json:"from"`
 	// To is the time that the restore goes back to, in Unix milliseconds, or 0 for the latest.
 	To int64 `json:"to,omitempty"`
+	// At is the time of the checkpoint, in Unix milliseconds. Version 0.3.0 leaves it out.
+	At int64 `json:"at,omitempty"`
 	// Ends has for each partition the offset up to which the two clusters have the same committed records.
 	Ends []int64 `json:"ends"`
 	// Deletions are those of the checkpoint. The first DeleteRecords after the restore replaces them in the topic's config.
@@ -144,6 +146,9 @@ func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Versio
 	}
 
 	chosen, err := r.choose(ctx)
+	if err == nil && chosen == nil {
+		chosen = r.following(newest)
+	}
 	if err != nil || chosen == nil {
 		return nil, err
 	}
@@ -177,6 +182,18 @@ func (w *writer) rollBack(ctx context.Context, t *metadata.Topic, newest *Versio
 		c.noteDeletion()
 	}
 	return c, c.commitRemoval(ctx, now, false)
+}
+
+// following returns the snapshot of a table that still follows its topic, since it has yet to see its new setting.
+// It may have rows that compaction has taken from the topic.
+func (r *rollback) following(newest *Version) *past {
+	if newest.Outlives || r.kind.Mode != "" || len(r.since(&newest.offsets)) == 0 {
+		return nil
+	}
+
+	p := &past{version: newest, snapshot: *newest.Current(), snapshotNote: snapshotNote{offsets: newest.offsets}}
+	newest.Snapshots, newest.File = nil, nil
+	return p
 }
 
 // beginFirst begins a table that has no snapshot to go back to. Its topic may have lost records in a restore all the same.
@@ -429,7 +446,14 @@ func (r *rollback) whole(ctx context.Context, p *past) (bool, error) {
 	return whole, err
 }
 
+// precedesRestores tells that every checkpoint since the table's last commit is later than a snapshot.
+func (r *rollback) precedesRestores(s *iceberg.Snapshot) bool {
+	isEarlier := func(restored *Restored) bool { return restored.At < s.AtMilli }
+	return len(r.restores) > 0 && !slices.ContainsFunc(r.restores, isEarlier)
+}
+
 // snapshots yields those of the wanted kind, the newest first. A copy has each in a metadata file of its own.
+// They end where the table had another kind before the checkpoint, since that has removed rows which earlier ones have.
 func (r *rollback) snapshots(ctx context.Context) func(yield func(*past, error) bool) {
 	return func(yield func(*past, error) bool) {
 		seen := int64(math.MaxInt64)
@@ -450,6 +474,9 @@ func (r *rollback) snapshots(ctx context.Context) func(yield func(*past, error) 
 
 				p := &past{version: v, snapshot: s}
 				err := r.readNote(ctx, p)
+				if err == nil && p.kind != r.kind && r.precedesRestores(&s) {
+					return
+				}
 				if (err != nil || p.kind == r.kind) && !yield(p, err) {
 					return
 				}
@@ -492,6 +519,9 @@ func (r *rollback) offsetsLeft(t *metadata.Topic, was *offsets) offsets {
 		}
 
 		start := max(was.Start[p], r.deletedBefore(was, p))
+		if !was.Outlives { // as in finishTrim
+			start = max(start, min(logStart, next))
+		}
 		left.Start = append(left.Start, min(start, logStart))
 		left.Next = append(left.Next, next)
 		if start > logStart { // The restore has brought back what was deleted since.
