@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -46,6 +47,10 @@ func (c *cluster) checkContinues(ctx context.Context, p *pair, ours batch.Batch)
 
 // checkSameRecord passes if compaction has removed the record from either batch.
 func checkSameRecord(theirs, ours batch.Batch, offset int64) error {
+	if bytes.Equal(theirs, ours) { // The usual case decompresses nothing.
+		return nil
+	}
+
 	there, theirErr := recordText(theirs, offset)
 	here, ourErr := recordText(ours, offset)
 	if err := errors.Join(theirErr, ourErr); err != nil || there == "" || here == "" {

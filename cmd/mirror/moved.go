@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strconv"
@@ -264,7 +265,7 @@ func (c *cluster) recordAt(ctx context.Context, l *log, offset int64) (text stri
 func recordText(b batch.Batch, offset int64) (text string, err error) {
 	err = batch.Iterate(b, func(r batch.Record) bool {
 		if b.BaseOffset()+int64(r.OffsetDelta) == offset {
-			text = fmt.Sprintf("%d %x %x", r.Timestamp, r.Key, r.Value)
+			text = fmt.Sprintf("%d %x %x", r.Timestamp, sha256.Sum256(r.Key), sha256.Sum256(r.Value))
 		}
 		return text == ""
 	})

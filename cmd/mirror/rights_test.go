@@ -74,8 +74,14 @@ func TestACopiedTopicThatIsHiddenFailsARunAndADeletedOneWarns(t *testing.T) {
 	_, err := source.CreateTopics(t.Context(), 1, 1, nil, "kept", "deleted", "hidden")
 	must(t, err)
 
+	// Copying needs no right on the target's own topics.
+	target := startBrokerWith(t, map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+	_, err = target.CreateTopic(t.Context(), 1, 1, nil, "foreign")
+	must(t, err)
+	allowOnly(t, target, kadm.NewACLs().Topics("foreign"), kadm.OpRead)
+
 	var said strings.Builder
-	m := newTestMirror(t, source, startBroker(t), "kept|deleted|hidden", "g")
+	m := newTestMirror(t, source, target, "kept|deleted|hidden|foreign", "g")
 	m.say.out = &said
 	must(t, m.catchUp(t.Context()))
 

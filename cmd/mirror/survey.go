@@ -25,6 +25,8 @@ type survey struct {
 	leftOut []*topic
 	// onlyInTarget are the names of chosen topics that the source does not show.
 	onlyInTarget []string
+	// readableOnlyInTarget are those of them whose settings the target's user may read, as it must those of its mirrors.
+	readableOnlyInTarget []string
 	// inTarget are the names of all the target's topics, also of those that are not chosen.
 	inTarget []string
 	// sourceID names the source's cluster.
@@ -124,6 +126,9 @@ func (m *mirror) look(ctx context.Context, s *survey) error {
 	for _, d := range to.Topics.Sorted() {
 		if _, inSource := from.Topics[d.Topic]; m.chosen(d) && !inSource {
 			s.onlyInTarget = append(s.onlyInTarget, d.Topic)
+			if slices.Contains(d.AuthorizedOperations, kadm.OpDescribeConfigs) {
+				s.readableOnlyInTarget = append(s.readableOnlyInTarget, d.Topic)
+			}
 		}
 	}
 

@@ -226,7 +226,7 @@ func (c *cluster) stillMirrors(ctx context.Context, s *survey, topics []string) 
 // checkLeftBehind notes the mirrors in the target whose topics the source has deleted. No cut-over would open them,
 // and their consumers would get records that are gone there.
 func (c *cluster) checkLeftBehind(ctx context.Context, s *survey) {
-	left, err := c.leftBehind(ctx, s)
+	left, err := c.leftBehind(ctx, s.sourceID, s.onlyInTarget)
 	s.add(err, "the topics that only the target has (--exclude leaves them out)")
 
 	for _, name := range left {
@@ -236,24 +236,20 @@ func (c *cluster) checkLeftBehind(ctx context.Context, s *survey) {
 
 var errLeftBehind = stuck("it is gone in the source, or hidden from its user: delete it in the target too, or leave it out (--exclude)")
 
-// leftBehind names the target's mirrors of the source whose topics that does not list.
-func (c *cluster) leftBehind(ctx context.Context, s *survey) ([]string, error) {
-	mirrors, err := c.mirrorsAmong(ctx, s.onlyInTarget)
+// leftBehind names those of the target's topics that are mirrors of a source.
+func (c *cluster) leftBehind(ctx context.Context, sourceID string, topics []string) ([]string, error) {
+	mirrors, err := c.mirrorsAmong(ctx, topics)
 
 	isOther := func(name string) bool {
-		return !strings.HasPrefix(mirrors[name].value(settings.MirrorOf), s.sourceID+"/")
+		return !strings.HasPrefix(mirrors[name].value(settings.MirrorOf), sourceID+"/")
 	}
-	return slices.DeleteFunc(slices.Clone(s.onlyInTarget), isOther), err
+	return slices.DeleteFunc(slices.Clone(topics), isOther), err
 }
 
 // checkHidden notes the mirrors whose topics the source's user may no longer describe. Their copies stand still.
 // A deleted topic has nothing more to copy, and holds up only the cut-over.
 func (m *mirror) checkHidden(ctx context.Context, s *survey) {
-	left, err := m.target.leftBehind(ctx, s)
-	if errors.Is(err, kerr.TopicAuthorizationFailed) { // Copying needs no right on the target's own topics.
-		m.say.once("warning: the cut-over will refuse: the topics that only the target has: %v", err)
-		return
-	}
+	left, err := m.target.leftBehind(ctx, s.sourceID, s.readableOnlyInTarget)
 	s.add(err, "the topics that only the target has")
 
 	for _, name := range left {

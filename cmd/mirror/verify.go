@@ -150,7 +150,7 @@ func sameBatch(theirs, ours batch.Batch, compacted bool) bool {
 	}
 
 	digest := func(r batch.Record) [sha256.Size]byte {
-		return sha256.Sum256(fmt.Appendf(nil, "%d %x %t %x %x", r.Timestamp, r.Key, r.Value == nil, r.Value, r.Headers))
+		return sha256.Sum256(fmt.Appendf(nil, "%d %x %t %x %x", r.Timestamp, r.Key, r.Value == nil, sha256.Sum256(r.Value), r.Headers))
 	}
 
 	have, agree := map[int32][sha256.Size]byte{}, true
