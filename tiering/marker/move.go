@@ -170,11 +170,12 @@ func checkSteps(ctx context.Context, store object.Store) error {
 	return nil
 }
 
-// ReadCurrent is Read, but it also fails with ErrMoved if `store move` was cut off before it could change the marker.
+// ReadCurrent is Read, but it also fails with ErrMoved if `store move` was cut off before it could change the marker,
+// or if that has been lost since.
 func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error) {
-	found, err := Read(ctx, store)
-	if err != nil {
-		return found, err
+	found, unread := Read(ctx, store)
+	if unread != nil && !Unreadable(unread) {
+		return found, unread
 	}
 
 	step, err := LastStep(ctx, store)
@@ -184,7 +185,7 @@ func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error)
 	case step.State == Left:
 		return format.Marker{}, movedError(store, step.To)
 	}
-	return found, nil
+	return found, unread
 }
 
 func movedError(store object.Store, to string) error {

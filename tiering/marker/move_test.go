@@ -32,6 +32,13 @@ func TestAStoreIsOutdatedOnceTheClusterHasLeftIt(t *testing.T) {
 			t.Errorf("%s: expected %v, found %v", state, want, err)
 		}
 	}
+
+	if _, err := store.Delete(t.Context(), []string{format.MarkerKey}); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := Cluster(t.Context(), store); !errors.Is(err, ErrMoved) {
+		t.Errorf("without the marker: expected %v, found %v", ErrMoved, err)
+	}
 }
 
 func TestADamagedStepNamesItsRemedy(t *testing.T) {
