@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"strings"
 	"time"
 
@@ -101,7 +102,7 @@ store without brokers, since no engine can read that store's own files.
 
 The copy does not follow the topic: records that are deleted later stay in it.
 
-If several topics have had the name, it takes the table that was written last.
+If several topics have had the name, it takes the table with the latest snapshot.
 TOPIC/ID chooses one, with the ID that ends the table's location.
 
 --store is a broker's store.url; credentials come from the environment, as a broker's do.`,
@@ -117,7 +118,7 @@ TOPIC/ID chooses one, with the ID that ends the table's location.
 				return errors.New("name a new directory for the table with --output")
 			}
 
-			v, err := exportTable(cmd.Context(), from, args[0], dir)
+			v, err := exportTable(cmd.Context(), from, args[0], dir, cmd.ErrOrStderr())
 			if err != nil {
 				return err
 			}
@@ -152,7 +153,7 @@ func noTable(store object.Store, topic string) error {
 }
 
 // exportTable creates dir, and removes it again if the copy fails.
-func exportTable(ctx context.Context, from bucket, topic, dir string) (*tables.Version, error) {
+func exportTable(ctx context.Context, from bucket, topic, dir string, said io.Writer) (*tables.Version, error) {
 	store, err := from.open(ctx)
 	if err != nil {
 		return nil, err
@@ -174,12 +175,27 @@ func exportTable(ctx context.Context, from bucket, topic, dir string) (*tables.V
 		return nil, err
 	}
 
-	v, err := tables.Bucket{Store: store, Cluster: from.cluster}.Export(ctx, topic, root)
+	all := tables.Bucket{Store: store, Cluster: from.cluster}
+	v, err := all.Export(ctx, topic, root)
 	if errors.Is(err, tables.ErrNoTable) {
 		err = noTable(store, topic)
+	} else if err == nil {
+		err = warnOfNamesakes(ctx, all, topic, v, said)
 	}
 	if err = errors.Join(err, root.Close()); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 	return v, nil
+}
+
+// warnOfNamesakes names the tables that an export has passed over.
+func warnOfNamesakes(ctx context.Context, all tables.Bucket, topic string, exported *tables.Version, said io.Writer) error {
+	prefixes, err := all.Namesakes(ctx, topic)
+
+	for _, prefix := range prefixes {
+		if id := path.Base(prefix); id != path.Base(exported.Location) {
+			_, _ = fmt.Fprintf(said, "warning: another topic has had this name. Its table has an older snapshot: export it as %s/%s\n", topic, id)
+		}
+	}
+	return err
 }

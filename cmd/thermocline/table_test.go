@@ -11,9 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"thermocline/ingest/upkeep/tables"
+	"thermocline/metadata"
 	"thermocline/tiering/iceberg"
 	"thermocline/tiering/object"
 	"thermocline/tiering/object/file"
+	"thermocline/tiering/object/memory"
 )
 
 func TestAnExportSaysItsAgeAndValidSQL(t *testing.T) {
@@ -71,4 +73,23 @@ func TestNothingIsDeletedWhileItIsUnknownWhetherATableGoesToo(t *testing.T) {
 	expectError(t, "topic empty years", "reading its settings")
 	expectError(t, "topic delete years", "nothing was deleted")
 	expectPrinted(t, "consume years -e", "one")
+}
+
+func TestAnExportNamesTheOtherTablesOfItsName(t *testing.T) {
+	all := tables.Bucket{Store: memory.New(memory.Options{}), Cluster: "c"}
+
+	var prefix string
+	for id := range byte(2) {
+		prefix = all.Prefix(&metadata.Topic{Name: "t", ID: metadata.TopicID{id}})
+		if err := all.Store.Put(t.Context(), prefix+"metadata/v1.metadata.json", strings.NewReader(""), object.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	var said strings.Builder
+	exported := &tables.Version{Table: &iceberg.Table{Location: "s3://b/" + strings.TrimSuffix(prefix, "/")}}
+	err := warnOfNamesakes(t.Context(), all, "t", exported, &said)
+	if err != nil || strings.Count(said.String(), "warning") != 1 || !strings.Contains(said.String(), "t/"+strings.Repeat("0", 32)) {
+		t.Errorf("expected the first table alone, found %v and %s", err, &said)
+	}
 }

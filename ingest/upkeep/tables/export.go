@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"thermocline/metadata"
@@ -51,26 +53,40 @@ func (b Bucket) Export(ctx context.Context, topic string, to *os.Root) (*Version
 	return v, to.WriteFile(hintName, fmt.Append(nil, v.Version), 0o666)
 }
 
-// findByName returns a topic's table and its prefix, or ErrNoTable. The table of a deleted topic of the same name
-// may still be there, so it takes the one that was written last. The topic may be given as name/id to choose one.
-func (b Bucket) findByName(ctx context.Context, topic string) (prefix string, newest *Version, err error) {
+// Namesakes returns the prefixes of the tables of all topics that have had a name. It may be given as name/id to choose one.
+func (b Bucket) Namesakes(ctx context.Context, topic string) ([]string, error) {
 	prefixes := map[string]bool{}
-	err = b.Store.List(ctx, b.root()+topic+"/", "", func(i object.Info) bool {
+	err := b.Store.List(ctx, b.root()+topic+"/", "", func(i object.Info) bool {
 		if strings.HasSuffix(i.Key, ".metadata.json") {
 			prefixes[path.Dir(path.Dir(i.Key))+"/"] = true
 		}
 		return true
 	})
+	return slices.Sorted(maps.Keys(prefixes)), err
+}
+
+// rowsChanged is when a table has got its last snapshot, or was switched off. A deleted topic's table gets versions without that.
+func (v *Version) rowsChanged() int64 {
+	if s := v.Current(); s != nil {
+		return s.AtMilli
+	}
+	return v.UpdatedMilli
+}
+
+// findByName returns a topic's table and its prefix, or ErrNoTable. The table of a deleted topic of the same name
+// may still be there, so it takes the one with the latest snapshot.
+func (b Bucket) findByName(ctx context.Context, topic string) (prefix string, newest *Version, err error) {
+	prefixes, err := b.Namesakes(ctx, topic)
 	if err != nil {
 		return "", nil, err
 	}
 
-	for candidate := range prefixes {
+	for _, candidate := range prefixes {
 		v, err := b.load(ctx, candidate)
 		if err != nil {
 			return "", nil, err
 		}
-		if newest == nil || v.UpdatedMilli > newest.UpdatedMilli {
+		if newest == nil || v.rowsChanged() > newest.rowsChanged() {
 			prefix, newest = candidate, v
 		}
 	}

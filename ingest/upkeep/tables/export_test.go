@@ -72,7 +72,20 @@ func TestAnExportOfAFileStoreIsPlainFiles(t *testing.T) {
 		t.Errorf("expected one snapshot with its list, found %d: %v", len(table.Snapshots), err)
 	}
 
+	// That version marks the deleted topic's table, and is the newest of both.
 	deleted := metadata.TopicID{2}
+	now = now.Add(time.Minute)
+	prefix := b.Prefix(&metadata.Topic{Name: "t", ID: deleted})
+	marked, err := b.load(t.Context(), prefix)
+	must(t, err)
+	must(t, newWriter(t, store, newLog(1), &now).begin(prefix, marked).commit(t.Context(), ""))
+
+	present, err := b.Export(t.Context(), "t", emptyFolder(t))
+	must(t, err)
+	if _, rows, _ := present.Totals(); rows != 3 {
+		t.Errorf("expected the present topic's 3 rows, found %d", rows)
+	}
+
 	older, err := b.Export(t.Context(), fmt.Sprintf("t/%x", deleted[:]), emptyFolder(t))
 	must(t, err)
 	if _, rows, _ := older.Totals(); rows != 2 {
