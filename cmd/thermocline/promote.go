@@ -129,7 +129,7 @@ func (p *promoting) run(cmd *cobra.Command) (err error) {
 	case err != nil:
 		return err
 	case p.drill && done:
-		return fmt.Errorf("%s has been promoted, so it is a cluster's store and no copy: name the copy", store)
+		return cmp.Or(promotion.CheckWasPromoted(ctx), fmt.Errorf("%s has been promoted, so it is a cluster's store and no copy: name the copy", store))
 	case p.drill:
 		return p.runDrill(cmd, promotion)
 	case p.cancel:

@@ -18,11 +18,20 @@ import (
 // again fences the old site of a promotion that has ended, and says what only that site has.
 func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) error {
 	ctx := cmd.Context()
-	promotion.Say("%s has been promoted already.", promotion.Copy)
+	unpromoted := promotion.CheckWasPromoted(ctx)
+	if unpromoted == nil {
+		promotion.Say("%s has been promoted already.", promotion.Copy)
+	}
+
+	// This also fences the site that a `restore` in its copy has replaced.
 	if p.dryRun {
 		promotion.WarnOfOtherSite(ctx)
 	} else if err := promotion.Fence(ctx); err != nil {
 		return err
+	}
+
+	if unpromoted != nil {
+		return unpromoted
 	}
 	if promotion.Old == nil {
 		return checkNoGaps(ctx, promotion)

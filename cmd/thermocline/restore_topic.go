@@ -53,7 +53,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		fmt.Fprintf(said, "topic %s as it was at %s\n", cli.Shown(name), clock(at))
 	}
 	if !slices.ContainsFunc(topic.Partitions, func(p replay.Partition) bool { return p.LogStart < p.TieredEnd }) {
-		fmt.Fprintln(said, "It had no records then: --to names an earlier time.")
+		fmt.Fprintln(said, "It had no uploaded records then. If it had any before, --to names an earlier time.")
 	}
 	const unuploaded = "warning: only uploaded records return, and a deletion uploads nothing. Those of the last tiering.segment.ms (30 s by default) " +
 		"before the deletion or that time may be missing, and more if the store was unavailable.\n" +

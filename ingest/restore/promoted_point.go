@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"thermocline/ingest/archive"
 	"thermocline/ingest/restore/internal/storecopy"
@@ -32,4 +33,18 @@ func promotedPoint(ctx context.Context, store object.Store, cluster string, stat
 		return whole, nil
 	}
 	return coming, err
+}
+
+// CheckWasPromoted fails if a store for which Open has returned true has nothing of a promotion. Its newest
+// checkpoint is also another life's after a `restore` in it, or if the copier's state was put back.
+func (p *Promotion) CheckWasPromoted(ctx context.Context) error {
+	for _, key := range []string{storecopy.PromotedKey(p.cluster), storecopy.EndsKey(p.cluster, p.owner)} {
+		if _, err := p.Copy.Head(ctx, key); !errors.Is(err, object.ErrNotFound) {
+			return err
+		}
+	}
+
+	return fmt.Errorf("%s was never promoted, and its newest checkpoint is none that its copy.json knows: %w. "+
+		"If `thermocline restore` has run there, it is a cluster's store already. "+
+		"Else copy.json is outdated: use `thermocline restore --skip-offsets`", p.Copy, ErrNoCopy)
 }

@@ -455,6 +455,21 @@ func TestASpareThatAMoveTookAlongMakesNoCopy(t *testing.T) {
 	})
 }
 
+func TestACopyWhoseStateMissesALifeIsNotTakenForPromoted(t *testing.T) {
+	inScene(t, func(s scene) {
+		s.stop()
+		s.must(s.round(restore.CopyOptions{}))
+		earlier := s.to.read(stateKey)
+
+		s.must(s.plan(s.bucket).Carry(s.ctx, restore.Options{Store: s.bucket.Store, Say: (&output{}).say}, 0))
+		s.must(s.round(restore.CopyOptions{}))
+		s.to.take(spareKey)
+		s.to.write(stateKey, earlier)
+
+		s.expect(s.open(s.to.Store, nil).CheckWasPromoted(s.ctx), restore.ErrNoCopy, "was never promoted")
+	})
+}
+
 func TestVerifyMendsADamagedSpare(t *testing.T) {
 	inScene(t, func(s scene) {
 		s.must(s.round(restore.CopyOptions{}))

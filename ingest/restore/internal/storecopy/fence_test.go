@@ -150,6 +150,7 @@ var unreadable = map[string]struct {
 	"empty":         {"", "found an empty object", format.ErrCorrupt},
 	"no JSON":       {`X"v":1,"stage":"replaced","token":5}`, "is damaged", format.ErrCorrupt},
 	"no stage":      {`{"v":1,"stagX":"replaced","token":5}`, "is damaged", format.ErrCorrupt},
+	"huge offset":   {`{"v":1,"stage":"replaced","token":5,"beyond":9223372036854775807}`, "is damaged", format.ErrCorrupt},
 	"later version": {`{"v":2,"stage":"cancelled","token":"a1"}`, "expected version 1, found 2", format.ErrVersion},
 	"unknown stage": {`{"v":1,"stage":"rehearsal","token":5}`, `found "rehearsal"`, format.ErrVersion},
 }

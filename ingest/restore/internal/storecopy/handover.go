@@ -284,6 +284,9 @@ func readHandoverBytes(ctx context.Context, store object.Store, key string) ([]b
 	return body[:n], err
 }
 
+// beyondMax leaves room for a skip from there.
+const beyondMax = 1 << 62
+
 func parseHandover(key string, body []byte) (*Handover, error) {
 	// A later version may give the other fields other types.
 	var head struct{ V int }
@@ -292,7 +295,7 @@ func parseHandover(key string, body []byte) (*Handover, error) {
 	}
 
 	h := &Handover{}
-	if err := json.Unmarshal(body, h); err != nil || h.V < 1 || h.Token == 0 || h.Stage == "" {
+	if err := json.Unmarshal(body, h); err != nil || h.V < 1 || h.Token == 0 || h.Stage == "" || h.Beyond > beyondMax {
 		return nil, damagedHandover(key, fmt.Sprintf("%.40q", body))
 	}
 

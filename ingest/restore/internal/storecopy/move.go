@@ -423,6 +423,8 @@ func (m *Mover) switchOver(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("the brokers end the pause within %v; run the command again: %w", m.o.PauseLimit, errors.Join(failure, err))
+	case outcome.State != marker.Left && errors.Is(failure, object.ErrDenied):
+		return fmt.Errorf("the cluster has not moved; run the command again with keys that may write to both stores: %w", failure)
 	case outcome.State != marker.Left:
 		return fmt.Errorf("%w: %w", errReopened, cmp.Or(failure, errors.New("a broker or another command has ended the pause")))
 	}
