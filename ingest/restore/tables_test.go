@@ -108,3 +108,17 @@ func TestARestoreTellsATableWhetherRecordsMayBeLost(t *testing.T) {
 		p.notClosed = nil
 	}
 }
+
+// A table goes by it to tell a setting that the restore undoes from one that it keeps.
+func TestARestoreTellsATableTheTimeOfItsCheckpoint(t *testing.T) {
+	f := newFormer(t)
+	f.cut()
+
+	p := looked(t, f.store, time.Time{})
+	topic := &metadata.Topic{Config: map[string]string{settings.TableValues: "text", settings.TableRetention: "-1"}}
+	p.Topics, p.Cut.UnixMilli = append(p.Topics, topic), 5000
+
+	if notes, err := tableNotes(p, &Options{}, nil); err != nil || notes[topic].At != 5000 {
+		t.Errorf("expected the time 5000, found %+v, %v", notes, err)
+	}
+}
