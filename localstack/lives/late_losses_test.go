@@ -59,11 +59,7 @@ func TestTheCopierMissesEachEntryOfTheSchemaLog(t *testing.T) {
 // No checkpoint refers to it yet, and no later segment shows the hole.
 func TestTheCopierMissesTheNewestSegment(t *testing.T) {
 	inScene(t, func(s scene) {
-		s.must(s.round(restore.CopyOptions{}))
-		before := keysIn(s.bucket, "segments/")
-		s.upload(1)
-
-		newest := slices.DeleteFunc(keysIn(s.bucket, "segments/"), func(key string) bool { return slices.Contains(before, key) })[0]
+		newest := s.uploadAfterARound()
 		intact := s.bucket.read(newest)
 		harms["truncated"](s.bucket, newest, nil)
 		s.expect(s.round(restore.CopyOptions{}), restore.ErrCopyLoss, newest)
@@ -71,6 +67,69 @@ func TestTheCopierMissesTheNewestSegment(t *testing.T) {
 		s.bucket.write(newest, intact)
 		if s.must(s.round(restore.CopyOptions{})); !slices.Contains(s.to.Keys(), newest) {
 			s.failf("expected %s to be copied once it is back", newest)
+		}
+	})
+}
+
+// uploadAfterARound returns the key of a segment that neither the copy nor a checkpoint has.
+func (s scene) uploadAfterARound() string {
+	s.must(s.round(restore.CopyOptions{}))
+	before := keysIn(s.bucket, "segments/")
+	s.upload(1)
+
+	return slices.DeleteFunc(keysIn(s.bucket, "segments/"), func(key string) bool { return slices.Contains(before, key) })[0]
+}
+
+func TestTheCopierPassesADamagedNewestSegmentOnlyIfItMay(t *testing.T) {
+	inScene(t, func(s scene) {
+		newest := s.uploadAfterARound()
+		s.bucket.flipByte(newest)
+
+		unlisted := faulty.New(s.bucket.Store, 1)
+		unlisted.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpList && op.Key == newest {
+				return faulty.ErrAway
+			}
+			return nil
+		})
+		s.expect(s.round(restore.CopyOptions{From: unlisted}), object.ErrUnavailable, "")
+
+		said := &output{}
+		if s.must(s.round(restore.CopyOptions{AcceptLoss: true, Say: said.say})); !said.has(newest) {
+			s.failf("expected %s to be named, found %v", newest, said.lines)
+		}
+	})
+}
+
+func TestADamagedOrphanOfARepeatedUploadIsNoLoss(t *testing.T) {
+	inScene(t, func(s scene) {
+		newest := s.uploadAfterARound()
+		name, err := format.ParseName(strings.TrimPrefix(newest, clusterID+"/"))
+		s.must(err)
+
+		name.Random++
+		orphan := clusterID + "/" + name.Key()
+		s.bucket.write(orphan, s.bucket.read(newest))
+		s.bucket.flipByte(orphan)
+		s.must(s.round(restore.CopyOptions{}))
+	})
+}
+
+func TestAnOrphanThatIsDeletedDuringARoundIsNoLoss(t *testing.T) {
+	inScene(t, func(s scene) {
+		orphan := s.uploadAfterARound()
+
+		scrubbed := faulty.New(s.bucket.Store, 1)
+		scrub := sync.OnceFunc(func() { s.bucket.take(orphan) })
+		scrubbed.SetHook(func(op faulty.Op) error {
+			if op.Kind == object.OpGet && op.Key == orphan {
+				scrub()
+			}
+			return nil
+		})
+
+		if s.must(s.round(restore.CopyOptions{From: scrubbed})); slices.Contains(s.bucket.Keys(), orphan) {
+			s.failf("expected the round to ask for %s", orphan)
 		}
 	})
 }
