@@ -97,6 +97,29 @@ func TestACopiedTopicThatIsHiddenFailsARunAndADeletedOneWarns(t *testing.T) {
 	}
 }
 
+func TestTopicsThatOnlyTheTargetHasFailNoRun(t *testing.T) {
+	t.Parallel()
+	withACLs := map[string]string{"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+	source, other, target := startBrokerWith(t, withACLs), startBroker(t), startBrokerWith(t, withACLs)
+	for name, c := range map[string]*cluster{"copied": source, "foreign": other, "own": target} {
+		_, err := c.CreateTopic(t.Context(), 1, 1, nil, name)
+		must(t, err)
+	}
+	must(t, newTestMirror(t, other, target, "foreign", "g").catchUp(t.Context()))
+
+	// A source hides a name whether or not it has that topic.
+	allowOnly(t, source, kadm.NewACLs().Topics("foreign", "own"), kadm.OpDescribeConfigs)
+	m := newTestMirror(t, source, target, "copied|foreign|own", "g")
+	must(t, m.catchUp(t.Context()))
+
+	var said strings.Builder
+	m.say.out = &said
+	allowOnly(t, target, kadm.NewACLs().Topics("own"), kadm.OpDescribe)
+	if err := m.catchUp(t.Context()); err != nil || !strings.Contains(said.String(), "the cut-over will refuse") {
+		t.Errorf("without a right on the target's own topic: expected only a warning, found %v and %s", err, &said)
+	}
+}
+
 // The right may have been granted meanwhile. The step has failed all the same.
 func TestARefusalStaysAFailureIfNoRightIsLacking(t *testing.T) {
 	t.Parallel()

@@ -124,6 +124,15 @@ func TestOnceEndsWithTheRoundAfterItsFirstBacklog(t *testing.T) {
 	}
 }
 
+func TestOnceEndsWithAQuietCompactedTopicBesideABusyOne(t *testing.T) {
+	r := &round{}
+	r.pairs = []*pair{{from: log{end: 10}, to: log{end: 10}, compacted: true}, {from: log{end: 30}, to: log{end: 20}}}
+
+	if !r.hasFirstBacklog() {
+		t.Error("expected the run to end, found that it goes on")
+	}
+}
+
 // A partition can wait for its turn for many rounds, as with --max-rate.
 func TestTheBacklogIsLeftUntilEachCopyHasReachedItsFirstEnd(t *testing.T) {
 	owed := backlog{}
