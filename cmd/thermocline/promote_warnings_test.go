@@ -211,10 +211,69 @@ func TestAPlannedPromotionIsNotLosslessWithoutATablesHistory(t *testing.T) {
 	checkpointWith(t, site.bucket, site.broker, "keys", "new\n")
 	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
 
-	out := mustCLI(t, "", "promote", "--store", copied, "--planned", "--old-store", site.bucket, "-o", "json")
+	out, said, err := promoteAsPlanned(t, site, copied)
+	if err != nil || !strings.Contains(said, "the earlier rows of the tables keys") {
+		t.Errorf("expected its last words to name the table keys, found %v and %s", err, said)
+	}
 
 	var report returning
 	if err := json.Unmarshal([]byte(out), &report); err != nil || report.Lossless || strings.Join(report.Changelogs, ",") != "keys" {
 		t.Errorf("expected the table keys as a loss, found %v and %s", err, out)
 	}
+}
+
+// promoteAsPlanned returns the report in JSON, and standard error.
+func promoteAsPlanned(t *testing.T, site siteWithARecord, copied string) (report, said string, _ error) {
+	var stdout, stderr strings.Builder
+	cmd := root()
+	cmd.SetOut(&stdout)
+	cmd.SetErr(&stderr)
+	cmd.SetArgs([]string{"promote", "--store", copied, "--planned", "--old-store", site.bucket, "-o", "json"})
+
+	err := cmd.ExecuteContext(t.Context())
+	return stdout.String(), stderr.String(), err
+}
+
+func TestAReportNamesATablesHistoryAsLost(t *testing.T) {
+	report := returning{hasAllRecords: true, Changelogs: []string{"keys"}}
+
+	var out strings.Builder
+	if err := report.table(&out, true); err != nil || !strings.Contains(out.String(), "the earlier rows of the tables keys") {
+		t.Errorf("expected the table keys as a loss, found %v and %s", err, &out)
+	}
+}
+
+func TestAPlannedPromotionWithAGapIsNotLossless(t *testing.T) {
+	site, copied := startSiteWithARecord(t), "file://"+t.TempDir()
+	defer site.stop(t)
+	mustCLI(t, "", "store", "copy", "--from", site.bucket, "--to", copied)
+
+	if err := errors.Join(deleteSnapshots(t.Context(), site.bucket), deleteSnapshots(t.Context(), copied)); err != nil {
+		t.Fatal(err)
+	}
+
+	report, said, err := promoteAsPlanned(t, site, copied)
+	if err == nil || strings.Contains(report, "lossless") || !strings.Contains(said, "promoted, with gaps") {
+		t.Errorf("expected a promotion with gaps, found %v, %s and %s", err, report, said)
+	}
+}
+
+func deleteSnapshots(ctx context.Context, url string) (err error) {
+	store, err := openExisting(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer closing(&err, func() error { return object.Close(store) })
+
+	var snapshots []string
+	err = store.List(ctx, "", "", func(i object.Info) bool {
+		if strings.Contains(i.Key, "/snapshots/") {
+			snapshots = append(snapshots, i.Key)
+		}
+		return true
+	})
+	if err == nil {
+		_, err = store.Delete(ctx, snapshots)
+	}
+	return err
 }
