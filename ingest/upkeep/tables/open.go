@@ -72,14 +72,14 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 
 	if v.Mode != wanted.Mode {
 		c := w.beginEmpty(t, v)
-		c.keepPast(restored && v.Outlives)
+		c.keepPast(restored && v.hasOwnRows())
 		return c, c.commitRemoval(ctx, w.now().UnixMilli(), false)
 	}
 
 	moved := v.Location != Location(w.Bucket, t)
 	c := w.beginFor(t, v)
 	if restored {
-		return c, c.restart(ctx, t)
+		return c, c.restart(ctx, t, v.hasOwnRows())
 	}
 
 	var err error
@@ -144,21 +144,22 @@ func padded(offsets []int64, partitions int) []int64 {
 
 // restart commits an empty table in the place of one from before a restore. It has another UUID and no ancestors,
 // so that incremental readers stop instead of getting the whole topic again.
-func (c *change) restart(ctx context.Context, t *metadata.Topic) error {
-	outlived := c.offsets.Outlives
-
+func (c *change) restart(ctx context.Context, t *metadata.Topic, hadOwnRows bool) error {
 	c.table.UUID = uuid.NewString()
 	c.table.Snapshots = nil
 	c.offsets, c.source = c.w.noOffsets(t), nil
 	delete(c.table.Properties, sourceProperty)
 	c.erasure = erasure{ByDefault: c.erasure.ByDefault}
-	c.keepPast(outlived)
+	c.keepPast(hadOwnRows)
 	return c.commitRemoval(ctx, c.w.now().UnixMilli(), false)
 }
 
-// keepPast lets the versions from before a restore stay, if they have outlived their topic. Another restore may want their rows.
-func (c *change) keepPast(outlived bool) {
-	if outlived {
+// hasOwnRows tells that a version, or one that it keeps from before a restore, may have rows that the topic lacks.
+func (v *Version) hasOwnRows() bool { return v.Outlives || v.erasure.RolledBack != 0 }
+
+// keepPast lets the versions from before a restore stay, if they have such rows. Another restore may want those.
+func (c *change) keepPast(hadOwnRows bool) {
+	if hadOwnRows {
 		c.erasure.RolledBack = c.table.Version
 	}
 }

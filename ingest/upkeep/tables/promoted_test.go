@@ -43,6 +43,9 @@ func TestAPromotedTableThatFollowsItsTopicKeepsTheCopysPast(t *testing.T) {
 			p.restoreTo(p.clock, 1, 1)
 			p.expectValues("after the promotion", "")
 
+			p.restoreTo(p.clock, 1, 1)
+			p.expectValues("after a restore to a later time", "")
+
 			// The table's own removals expire much sooner.
 			p.commitRecord("bob", "expires")
 			p.log.start[0] = 2

@@ -182,7 +182,7 @@ func isOfPromotedPast(ctx context.Context, w *writer, prefix string) (bool, erro
 	if Damaged(err) {
 		return true, nil
 	}
-	return err == nil && v.Outlives && v.Restore < w.restore, err
+	return err == nil && v.hasOwnRows() && v.Restore < w.restore, err
 }
 
 // waitsSince is the zero time for the empty version that stays of a table which was switched off.
