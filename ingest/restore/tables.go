@@ -95,7 +95,7 @@ func checkTables(ctx context.Context, p *Plan, o *Options) error {
 		}
 
 		switch {
-		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t) && !lostChangelog(p, bucket, t):
+		case errors.Is(err, tables.ErrNoTable) && hasAllRecords(p, t) && !lostChangelog(p, bucket, t, notes[t]):
 		case errors.Is(err, tables.ErrNoTable):
 			reasons[i] = "its table is missing, with any rows that only that had"
 		case errors.Is(err, tables.ErrNoSnapshot):
@@ -188,9 +188,14 @@ func hasAllRecords(p *Plan, t *metadata.Topic) bool {
 	return !slices.ContainsFunc(restoredLog(p, t).Starts, func(start int64) bool { return start > 0 })
 }
 
-// lostChangelog tells that a copy has had a table with every value of each key, and the topic has only the last ones.
-func lostChangelog(p *Plan, bucket tables.Bucket, t *metadata.Topic) bool {
-	if p.Copy == nil || !hasCompactedRows(p, t) {
+// lostChangelog tells that the store may have had a table with every value of each key, and the topic has only the last ones.
+func lostChangelog(p *Plan, bucket tables.Bucket, t *metadata.Topic, note tables.Restored) bool {
+	switch {
+	case !hasCompactedRows(p, t):
+		return false
+	case note.To != 0: // The table may have been switched off since.
+		return true
+	case p.Copy == nil:
 		return false
 	}
 

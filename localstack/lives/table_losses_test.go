@@ -258,6 +258,32 @@ func TestASweepKeepsTheFilesOfASnapshotWhoseIDIsUsedAgain(t *testing.T) {
 	})
 }
 
+func TestARestoreToATimeMissesTheTableOfACompactedTopic(t *testing.T) {
+	inScene(t, func(s scene) {
+		config := maps.Clone(topicConfigs[2])
+		config[settings.TableValues], config[settings.TableRetention] = "text", "-1"
+		s.createWith("keys", config)
+
+		p := s.history.topics[len(s.history.topics)-1].partitions[0]
+		for range 10 {
+			s.write(p, nil)
+		}
+		s.fillTable(p)
+		s.writable(p.key()).compact()
+		s.sleep(5 * time.Minute)
+		s.checkpoint()
+
+		for _, key := range keysIn(s.bucket, "tables/keys/") {
+			s.bucket.take(key)
+		}
+
+		plan, err := restore.Look(s.ctx, restore.Options{Store: s.bucket.Store, To: time.Now()})
+		if s.must(err); len(plan.Gaps) != 1 || plan.Gaps[0].Topic != "keys" {
+			s.failf("expected the table as a gap, found %v", plan.Gaps)
+		}
+	})
+}
+
 func TestAChangelogThatIsWrittenAgainIsNamed(t *testing.T) {
 	for retention, isLost := range map[string]bool{"-2": true, "-1": false} {
 		t.Run("retention="+retention, func(t *testing.T) {

@@ -83,6 +83,8 @@ type offsets struct {
 	TopicRevision int64 `json:"revision,omitempty"`
 	// Since is when it began to outlive its topic, or followed the last restore, in Unix milliseconds.
 	Since int64 `json:"since,omitempty"`
+	// Followed is when it last stopped outliving its topic, in Unix milliseconds, or 0. A copy may have no version from that time.
+	Followed int64 `json:"followed,omitempty"`
 	// Orphaned is when its topic was first seen to be deleted, in Unix milliseconds, or 0.
 	Orphaned int64 `json:"orphaned,omitempty"`
 }

@@ -317,7 +317,7 @@ func (r removal) expired(now time.Time) bool {
 
 // reclaimDelay is how long removed rows stay when a reclaim is asked for. That does not end a promoted copy's past, as it does not for records.
 func (c *change) reclaimDelay() time.Duration {
-	if !c.config.Outlives() {
+	if !c.config.Outlives() && c.erasure.RolledBack == 0 {
 		return c.w.deleteDelay
 	}
 	return max(c.w.deleteDelay, c.w.keptUntil.Sub(c.w.now()))

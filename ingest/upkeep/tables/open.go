@@ -92,6 +92,9 @@ func (w *writer) resume(ctx context.Context, t *metadata.Topic, v *Version) (*ch
 	if err == nil && wanted.Outlives && !v.Outlives {
 		err = finishTrim(ctx, c, t)
 	}
+	if v.Outlives && !wanted.Outlives {
+		c.offsets.Followed = w.now().UnixMilli()
+	}
 	if err == nil && (changed || v.Orphaned != 0) {
 		c.offsets.kind, c.offsets.RetentionMs = wanted, config.RetentionMs
 		c.offsets.TopicRevision, c.offsets.Orphaned = t.Revision, 0

@@ -49,7 +49,9 @@ func TestAPromotedTableThatFollowsItsTopicKeepsTheCopysPast(t *testing.T) {
 			// The table's own removals expire much sooner.
 			p.commitRecord("bob", "expires")
 			p.log.start[0] = 2
-			p.live(12 * time.Hour)
+			p.live(8 * time.Hour)
+			p.progress.reclaim = true
+			p.live(4 * time.Hour)
 
 			p.topic.Config = config
 			p.restoreTo(beforeMistake, 1, 1)
@@ -164,5 +166,32 @@ func TestATableThatFollowsItsTopicErasesWithinTheRestoreWindow(t *testing.T) {
 		p.restore, p.progress = restore, progress{}
 		p.compact()
 		p.expectErased("private")
+	}
+}
+
+// The copy has no version from the time in which the table followed its topic.
+func TestARestoreInACopyBringsNoRowBackThatAFollowingTableHasRemoved(t *testing.T) {
+	for want, isBefore := range map[string]bool{"kept": false, "kept trimmed": true} {
+		p := newChangelog(t)
+		p.commitRecord("ann", "trimmed")
+		p.commitRecord("bob", "kept")
+		earlier, at := p.backup(), p.clock
+
+		p.live(time.Minute)
+		delete(p.topic.Config, settings.TableRetention)
+		p.log.start[0] = 1
+		p.commitRecord("cy", "lost")
+		if !isBefore {
+			at = p.clock
+		}
+
+		p.live(time.Minute)
+		p.topic.Config[settings.TableRetention] = "-1"
+		p.commitRecord("di", "lost")
+		p.becomeCopy(earlier, p.backup())
+
+		p.restore, p.progress, p.log.batches[0] = 1, progress{}, p.log.batches[0][:2]
+		must(t, p.NoteRestore(t.Context(), p.topic, 1, Restored{To: at.UnixMilli(), At: at.UnixMilli(), Ends: []int64{2}}))
+		p.expectValues("after the restore", want)
 	}
 }

@@ -446,9 +446,9 @@ func (r *rollback) whole(ctx context.Context, p *past) (bool, error) {
 	return whole, err
 }
 
-// precedesRestores tells that every checkpoint since the table's last commit is later than a snapshot.
-func (r *rollback) precedesRestores(s *iceberg.Snapshot) bool {
-	isEarlier := func(restored *Restored) bool { return restored.At < s.AtMilli }
+// precedesRestores tells that every checkpoint since the table's last commit is later than a time.
+func (r *rollback) precedesRestores(unixMilli int64) bool {
+	isEarlier := func(restored *Restored) bool { return restored.At < unixMilli }
 	return len(r.restores) > 0 && !slices.ContainsFunc(r.restores, isEarlier)
 }
 
@@ -456,7 +456,7 @@ func (r *rollback) precedesRestores(s *iceberg.Snapshot) bool {
 // They end where the table had another kind before the checkpoint, since that has removed rows which earlier ones have.
 func (r *rollback) snapshots(ctx context.Context) func(yield func(*past, error) bool) {
 	return func(yield func(*past, error) bool) {
-		seen := int64(math.MaxInt64)
+		seen, followed := int64(math.MaxInt64), int64(0)
 		for _, number := range slices.Backward(r.versions) {
 			v, err := r.w.loadVersion(ctx, r.prefix, number, r.sizes[metadataName(number)])
 			if err != nil {
@@ -470,12 +470,17 @@ func (r *rollback) snapshots(ctx context.Context) func(yield func(*past, error) 
 				if s.ID >= seen || r.sizes[s.List()] == 0 {
 					continue
 				}
-				seen = s.ID
+				if seen = s.ID; s.AtMilli <= followed {
+					return
+				}
 
 				p := &past{version: v, snapshot: s}
 				err := r.readNote(ctx, p)
-				if err == nil && p.kind != r.kind && r.precedesRestores(&s) {
+				if err == nil && p.kind != r.kind && r.precedesRestores(s.AtMilli) {
 					return
+				}
+				if r.precedesRestores(p.Followed) {
+					followed = max(followed, p.Followed)
 				}
 				if (err != nil || p.kind == r.kind) && !yield(p, err) {
 					return

@@ -72,7 +72,7 @@ func (c *Copier) accept(err error) error {
 		return err
 	}
 	if !c.o.AcceptLoss {
-		return fmt.Errorf("%w. `thermocline scrub --dry-run` says what the source lacks, and --accept-loss copies the rest", err)
+		return fmt.Errorf("%w. `thermocline scrub --dry-run --verify` says what the source lacks, and --accept-loss copies the rest", err)
 	}
 
 	c.o.Say("the copy has a gap, as --accept-loss allows: %v. If the object comes back, only --verify copies it", err)
