@@ -155,6 +155,11 @@ func (l *lane) step(ctx context.Context) (received, bytes int) {
 			continue
 		}
 
+		// Compaction may have removed values since the survey. Their keys' newer ones lie below the present end.
+		if l.favorsBacklog && p.compacted && reads[i].hasGaps() {
+			p.from.end = max(p.from.end, reads[i].hw)
+		}
+
 		records, err := p.last.follow(reads[i], &room, toAbort)
 		switch {
 		case l.troubles.add(err, "%v in the source", p):
@@ -191,6 +196,18 @@ func (l *lane) step(ctx context.Context) (received, bytes int) {
 		}
 	}
 	return received, bytes
+}
+
+// hasGaps tells that some offsets up to the end of the last batch have no record.
+func (r *read) hasGaps() bool {
+	next := r.offset
+	for _, b := range r.batches {
+		if b.BaseOffset() > next || int64(b.Count()) <= b.LastOffset()-b.BaseOffset() {
+			return true
+		}
+		next = b.LastOffset() + 1
+	}
+	return false
 }
 
 // ifMalformed says what to do about a batch that is refused although its checksum was right. Kafka stores some that break its format.

@@ -216,6 +216,25 @@ func TestOnceEndsAlthoughProducersAreFaster(t *testing.T) {
 	}
 }
 
+// The survey has found one record. By the time of the fetch the source ends at 9, and compaction may have removed that one.
+func TestOnceOwesTheNewerValuesOfKeysThatCompactionHasPassed(t *testing.T) {
+	for first, end := range map[int64]int64{0: 1, 4: 9} {
+		source := faked(t, "source", kmsg.Fetch, func(req kmsg.Request) kmsg.Response {
+			resp := responseWith(req.(*kmsg.FetchRequest), batchAt(first, 0, "a"))
+			resp.Topics[0].Partitions[0].HighWatermark = 9
+			return resp
+		})
+
+		p := &pair{from: log{topic: "t", end: 1}, to: log{topic: "t"}, compacted: true}
+		m := newTestMirror(t, source, source, "t", ".*")
+		m.favorsBacklog = true
+
+		if m.copyRecords(t.Context(), &survey{pairs: []*pair{p}}, time.Time{}, false); p.from.end != end {
+			t.Errorf("with a first record at %d: expected to owe offsets below %d, found %d", first, end, p.from.end)
+		}
+	}
+}
+
 // Partition 0 has stalled within the first backlog. Partition 1 was empty then, and has got a record since.
 func TestOncePostponesNewRecordsForOneRoundWhileSomeOfItsBacklogIsLeft(t *testing.T) {
 	for stalledAt, postponed := range map[int64]bool{4: true, 5: false} {

@@ -170,12 +170,11 @@ func checkSteps(ctx context.Context, store object.Store) error {
 	return nil
 }
 
-// ReadCurrent is Read, but it also fails with ErrMoved if `store move` was cut off before it could change the marker,
-// or if that has been lost since.
+// ReadCurrent is Read, but it also fails with ErrMoved if `store move` was cut off before it could change the marker.
 func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error) {
-	found, unread := Read(ctx, store)
-	if unread != nil && !Unreadable(unread) {
-		return found, unread
+	found, err := Read(ctx, store)
+	if err != nil {
+		return found, err
 	}
 
 	step, err := LastStep(ctx, store)
@@ -185,7 +184,7 @@ func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error)
 	case step.State == Left:
 		return format.Marker{}, movedError(store, step.To)
 	}
-	return found, unread
+	return found, nil
 }
 
 func movedError(store object.Store, to string) error {
