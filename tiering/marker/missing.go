@@ -39,6 +39,10 @@ func Cluster(ctx context.Context, store object.Store) (id string, unmarked bool,
 		return "", true, fmt.Errorf("%s is missing or damaged, and there are objects of the clusters %s: move all but one cluster's folder away: %w",
 			format.MarkerKey, strings.Join(ids, ", "), ErrOtherStore)
 	}
+
+	if err := checkNotLeft(ctx, store); err != nil {
+		return "", true, err
+	}
 	return ids[0], true, nil
 }
 

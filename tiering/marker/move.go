@@ -177,14 +177,21 @@ func ReadCurrent(ctx context.Context, store object.Store) (format.Marker, error)
 		return found, err
 	}
 
+	if err := checkNotLeft(ctx, store); err != nil {
+		return format.Marker{}, err
+	}
+	return found, nil
+}
+
+func checkNotLeft(ctx context.Context, store object.Store) error {
 	step, err := LastStep(ctx, store)
 	switch {
 	case err != nil && !Unreadable(err):
-		return format.Marker{}, err
+		return err
 	case step.State == Left:
-		return format.Marker{}, movedError(store, step.To)
+		return movedError(store, step.To)
 	}
-	return found, nil
+	return nil
 }
 
 func movedError(store object.Store, to string) error {

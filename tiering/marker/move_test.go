@@ -36,6 +36,13 @@ func TestAStoreIsOutdatedOnceTheClusterHasLeftIt(t *testing.T) {
 	if _, err := store.Delete(t.Context(), []string{format.MarkerKey}); err != nil {
 		t.Fatal(err)
 	}
+	if _, _, err := Cluster(t.Context(), store); !errors.Is(err, object.ErrNotFound) {
+		t.Errorf("with nothing but the steps: expected an empty store, found %v", err)
+	}
+
+	if err := store.Put(t.Context(), format.CutKey("c", 1), strings.NewReader(""), object.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
 	if _, _, err := Cluster(t.Context(), store); !errors.Is(err, ErrMoved) {
 		t.Errorf("without the marker: expected %v, found %v", ErrMoved, err)
 	}
