@@ -74,21 +74,17 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 	return nil
 }
 
-// checkNoGaps names what a promoted store has lost. The run that promoted it may have been cut off before its report.
+// checkNoGaps ends a second run as the first one has ended, or would have.
 func checkNoGaps(ctx context.Context, promotion *restore.Promotion) error {
-	plan, err := restore.Look(ctx, restore.Options{Store: promotion.Copy})
-	if err != nil {
-		return err
-	}
-	report, err := newReturning(ctx, plan, promotion.Copy)
+	gaps, err := promotion.RecordedGaps(ctx)
 	if err != nil {
 		return err
 	}
 
-	for _, g := range report.Gaps {
+	for _, g := range gaps {
 		promotion.Say("GAP  %s", g)
 	}
-	return report.incomplete("is promoted", "put them back under the same keys")
+	return (&returning{Gaps: gaps}).incomplete("was promoted", "put them back under the same keys. `thermocline scrub --dry-run` says what is still missing")
 }
 
 // warnOfEarlierSite keeps the fence of the first of three sites from passing for that of the second.

@@ -141,8 +141,6 @@ func TestASuddenPromotionSaysWhatItsTableDoesNot(t *testing.T) {
 func TestASecondRunOfAPromotionNamesItsGaps(t *testing.T) {
 	copied := copyOfACluster(t)
 	promoting := []string{"promote", "--store", "file://" + copied, "--force"}
-	mustCLI(t, "", promoting...)
-	mustCLI(t, "", promoting...)
 
 	segments, err := filepath.Glob(filepath.Join(copied, "*", "segments", "*", "*"))
 	for _, path := range segments {
@@ -150,6 +148,10 @@ func TestASecondRunOfAPromotionNamesItsGaps(t *testing.T) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+
+	if _, err := execute(t, "", promoting...); err == nil {
+		t.Fatal("expected the first run to fail for its gap")
 	}
 
 	var said strings.Builder
@@ -166,7 +168,9 @@ func TestOffsetsAreCalledRecordsOnlyBeforeAnySkip(t *testing.T) {
 		t.Errorf("before a promotion: expected the heading RECORDS, found %s", out)
 	}
 
-	mustCLI(t, "", "promote", "--store", copied, "--force")
+	for range 2 { // The second run changes nothing.
+		mustCLI(t, "", "promote", "--store", copied, "--force")
+	}
 	if out := mustCLI(t, "", restoring...); !strings.Contains(out, "OFFSETS") || strings.Contains(out, "RECORDS") {
 		t.Errorf("after a promotion: expected the heading OFFSETS, found %s", out)
 	}

@@ -50,6 +50,8 @@ type Ends struct {
 	Restored uint64   `json:"restored,omitempty"`
 	// Beyond is that of the promotion's handover. Version 0.3.0 leaves it out.
 	Beyond int64 `json:"beyond,omitempty"`
+	// Gaps are those that the promotion has reported. Version 0.3.0 leaves them out.
+	Gaps []Gap `json:"gaps,omitempty"`
 	// Hidden tells that a site's restores hide which of the replaced site's records the promoted site has.
 	Hidden bool `json:"hidden,omitempty"`
 

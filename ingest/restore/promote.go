@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -255,7 +256,7 @@ func (p *Promotion) carry(ctx context.Context, plan *Plan) ([]Returning, error) 
 	if err != nil {
 		return nil, err
 	}
-	ends.Beyond = p.beyond
+	ends.Beyond, ends.Gaps = p.beyond, plan.Gaps
 	if err := ends.write(ctx, p.Copy, plan.Cluster); err != nil {
 		return nil, err
 	}
@@ -458,8 +459,8 @@ func (p *Promotion) writeIntoOld(ctx context.Context, h *storecopy.Handover) err
 // Cancel gives up a planned promotion that has not been decided. The old site takes writes again, and a copier may run again.
 func (p *Promotion) Cancel(ctx context.Context) error {
 	if p.done {
-		return fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that. "+
-			"Nothing was changed, so an old site whose handover was deleted takes writes beside it. `thermocline promote` with --old-store closes that one again", p.Copy)
+		return cmp.Or(p.CheckWasPromoted(ctx), fmt.Errorf("%s has been promoted: to go back, copy it to the old site and promote that. "+
+			"Nothing was changed, so an old site whose handover was deleted takes writes beside it. `thermocline promote` with --old-store closes that one again", p.Copy))
 	}
 
 	h, err := p.handover(ctx)

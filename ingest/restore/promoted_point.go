@@ -48,3 +48,12 @@ func (p *Promotion) CheckWasPromoted(ctx context.Context) error {
 		"If `thermocline restore` has run there, it is a cluster's store already. "+
 		"Else copy.json is outdated: use `thermocline restore --skip-offsets`", p.Copy, ErrNoCopy)
 }
+
+// RecordedGaps returns those with which the copy was promoted. That run may have been cut off before its report.
+func (p *Promotion) RecordedGaps(ctx context.Context) ([]Gap, error) {
+	ends, err := loadEnds(ctx, p.Copy, storecopy.EndsKey(p.cluster, p.owner))
+	if err != nil {
+		return nil, fmt.Errorf("it is not known whether the promotion had gaps: %w", err)
+	}
+	return ends.Gaps, nil
+}
