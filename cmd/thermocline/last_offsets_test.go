@@ -251,7 +251,7 @@ func TestARestoreByOneWhoMayNotRead(t *testing.T) {
 		p.ErrorCode = kerr.TopicAuthorizationFailed.Code
 	})
 
-	_, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
+	_, _, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
 	if err == nil || !strings.Contains(err.Error(), "needs Read") || strings.Contains(err.Error(), "offset:N") {
 		t.Errorf("expected a refusal that names Read and no offset, found %v", err)
 	}
@@ -365,7 +365,7 @@ func TestATopicWithOnlySkippedOffsetsCanBeRestored(t *testing.T) {
 			}
 		})
 
-		_, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
+		_, _, err := emptyTopic(t.Context(), c.client, &replay.Topic{Name: "wide"}, widePartitions, io.Discard)
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "has records") {
 			t.Errorf("%d records: expected a refusal to be %v, found %v", records, refused, err)
 		}

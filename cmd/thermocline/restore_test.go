@@ -154,7 +154,7 @@ func TestATopicThatAClientHasMadeAnewIsComparedWithTheFormerOne(t *testing.T) {
 	defer client.Close()
 
 	var said strings.Builder
-	if _, err := emptyTopic(t.Context(), client, former, 2, &said); err != nil {
+	if _, _, err := emptyTopic(t.Context(), client, former, 2, &said); err != nil {
 		t.Fatal(err)
 	}
 

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -67,11 +66,12 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	}
 
 	var inForce map[string]string
+	back := &returned{moves: map[int32]*offsetMove{}, bytes: map[int32]int64{}}
 	asking, err := c.Client(ctx)
 	switch {
 	case err == nil:
 		defer asking.Close()
-		inForce, err = prepareTopic(cmd, asking, store, topic, dryRun)
+		inForce, err = prepareTopic(cmd, asking, store, topic, back, dryRun)
 	case dryRun:
 		fmt.Fprintf(said, "Whether the cluster would take them is not known: %v\n", err)
 		err = nil
@@ -93,7 +93,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 		return tellLost(said, topic, nil)
 	}
 
-	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	cl, err := c.Client(ctx, kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.WithHooks(back),
 		kgo.MaxBufferedBytes(returnBytes), kgo.ProducerBatchMaxBytes(batchLimit(inForce)), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	if err != nil {
 		return err
@@ -102,20 +102,29 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
 	stop := cli.ReportProgress(said, replayProgress(replay.Several{run}, time.Now()))
-	back := &returned{client: cl, moves: map[int32]*offsetMove{}}
+	back.client = cl
+	back.isCompacted = strings.Contains(cmp.Or(inForce["cleanup.policy"], topic.Config["cleanup.policy"]), "compact")
 	err = run.Run(ctx, back.sink)
 	stop()
 	if err = errors.Join(err, cl.Flush(ctx), back.failure()); err != nil {
 		return partlyRestored(ctx, name, err)
 	}
 	back.print(cmd.OutOrStdout(), name)
-	return tellLost(said, topic, append(run.Lost(), run.Undecided()...))
+	if back.isShared {
+		cmd.PrintErrln("warning: a producer has written to the topic meanwhile, so old records follow newer ones")
+	}
+	return errors.Join(tellLost(said, topic, append(run.Lost(), run.Undecided()...)), back.checkSize(name, inForce))
 }
 
 // partlyRestored explains a failure amid the records. It gives a signal its own error, whose text main does not replace.
 func partlyRestored(ctx context.Context, name string, cause error) error {
 	if errors.Is(cause, kerr.TopicAuthorizationFailed) {
 		return fmt.Errorf("topic %s is not restored: give this user Write on it, and run this again: %w", cli.Shown(name), cause)
+	}
+
+	if errors.Is(cause, errOvertaken) {
+		return fmt.Errorf("topic %s is only partly restored: %w. Stop its producers, and save what they have written with thermocline consume. "+
+			"Then delete it, and run this again with --to a time before its first deletion", cli.Shown(name), errOvertaken)
 	}
 
 	err := fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), cause)
@@ -154,7 +163,7 @@ func configsToReturn(former map[string]string) map[string]*string {
 
 // prepareTopic makes the topic as it was, unless it is there, and returns its settings as far as they can be
 // read. A dry run makes the same checks, and nothing else.
-func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *replay.Topic, dryRun bool) (map[string]string, error) {
+func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *replay.Topic, back *returned, dryRun bool) (map[string]string, error) {
 	adm := kadm.NewClient(cl)
 	ctx, configs := cmd.Context(), configsToReturn(t.Config)
 	partitions := t.Partitions[len(t.Partitions)-1].Number + 1
@@ -164,7 +173,7 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 	}
 	inForce, exists := slices.Collect(maps.Values(would[t.Name].Configs)), errors.Is(would[t.Name].Err, kerr.TopicAlreadyExists)
 	if exists {
-		inForce, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
+		inForce, back.ends, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
 	} else {
 		err = cli.Refused(would[t.Name].Err, would[t.Name].ErrMessage)
 	}
@@ -183,8 +192,8 @@ func prepareTopic(cmd *cobra.Command, cl *kgo.Client, store object.Store, t *rep
 	}
 	_, err = adm.CreateTopic(ctx, partitions, -1, configs, t.Name)
 	if errors.Is(err, kerr.TopicAlreadyExists) { // a client that still asks for it has made it
-		_, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
-		return nil, err
+		inForce, back.ends, err = emptyTopic(ctx, cl, t, int(partitions), cmd.ErrOrStderr())
+		return knownSettings(t, inForce, true), err
 	}
 	return values, cli.Refused(err, "")
 }
@@ -203,27 +212,27 @@ func knownSettings(former *replay.Topic, inForce []kadm.Config, exists bool) map
 	return values
 }
 
-// emptyTopic returns the settings of a topic that exists. It must have no records: they would come twice.
-func emptyTopic(ctx context.Context, cl *kgo.Client, former *replay.Topic, partitions int, said io.Writer) ([]kadm.Config, error) {
+// emptyTopic returns the settings and the ends of a topic that exists. It must have no records: they would come twice.
+func emptyTopic(ctx context.Context, cl *kgo.Client, former *replay.Topic, partitions int, said io.Writer) ([]kadm.Config, map[int32]kadm.ListedOffset, error) {
 	name, adm := former.Name, kadm.NewClient(cl)
 	starts, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListStartOffsets(ctx, name) })
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	ends, err := listOffsets(ctx, func() (kadm.ListedOffsets, error) { return adm.ListEndOffsets(ctx, name) })
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if len(ends[name]) < partitions {
-		return nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: add partitions with thermocline topic alter, or delete it with what it has now", cli.Shown(name), len(ends[name]), partitions)
+		return nil, nil, fmt.Errorf("topic %s exists with %d partitions, and had %d: add partitions with thermocline topic alter, or delete it with what it has now", cli.Shown(name), len(ends[name]), partitions)
 	}
 
 	written, err := hasUnskippedOffsets(ctx, cl, name, starts, ends)
 	if err != nil {
-		return nil, fmt.Errorf("topic %s exists, and may have records: %w", cli.Shown(name), err)
+		return nil, nil, fmt.Errorf("topic %s exists, and may have records: %w", cli.Shown(name), err)
 	}
 	if written {
-		return nil, fmt.Errorf("topic %s exists and has records: it is restored already, a restore was cut off midway, or producers have written to it since. "+
+		return nil, nil, fmt.Errorf("topic %s exists and has records: it is restored already, a restore was cut off midway, or producers have written to it since. "+
 			"Deleting it first deletes those too; to keep them, read the old ones with thermocline replay --as-of", cli.Shown(name))
 	}
 
@@ -235,7 +244,7 @@ func emptyTopic(ctx context.Context, cl *kgo.Client, former *replay.Topic, parti
 	for _, warning := range unlikeFormer(former, partitions, len(ends[name]), inForce) {
 		_, _ = fmt.Fprintln(said, "warning:", warning) // The records do not depend on it.
 	}
-	return inForce, nil
+	return inForce, ends[name], nil
 }
 
 // unlikeFormer says how a topic that exists differs from the one whose records it gets. Mostly a client has made it, with the brokers' defaults.
@@ -302,82 +311,4 @@ func hasRecords(ctx context.Context, store object.Store, t *replay.Topic, from, 
 		return true, nil
 	}
 	return false, err
-}
-
-// offsetMove is how the offsets of a partition have changed.
-type offsetMove struct {
-	records           int64
-	oldFirst, oldLast int64
-	newFirst, newLast int64
-}
-
-// returned publishes records and notes where they have come.
-type returned struct {
-	client *kgo.Client
-	mu     sync.Mutex
-	moves  map[int32]*offsetMove
-	err    error // the first
-}
-
-func (b *returned) failure() error { b.mu.Lock(); defer b.mu.Unlock(); return b.err }
-
-func (b *returned) sink(partition int32) (replay.Sink, func() error) {
-	return func(offset int64, r *batch.Record) error {
-		record := &kgo.Record{Partition: partition, Timestamp: time.UnixMilli(r.Timestamp), Key: owned(r.Key), Value: owned(r.Value)}
-		for _, h := range r.Headers {
-			record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(h.Key), Value: owned(h.Value)})
-		}
-		b.client.Produce(context.Background(), record, func(r *kgo.Record, err error) { b.note(r, offset, err) }) // waits while much is on its way
-		return b.failure()
-	}, func() error { return nil }
-}
-
-// owned is a copy; nil stays nil.
-func owned(p []byte) []byte {
-	if p == nil {
-		return nil
-	}
-	return append([]byte{}, p...)
-}
-
-// note is called in the order of each partition.
-func (b *returned) note(r *kgo.Record, old int64, err error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if err != nil {
-		b.err = cmp.Or(b.err, cli.Refused(err, ""))
-		return
-	}
-	m := b.moves[r.Partition]
-	if m == nil {
-		m = &offsetMove{oldFirst: old, newFirst: r.Offset}
-		b.moves[r.Partition] = m
-	}
-	m.records++
-	m.oldLast, m.newLast = old, r.Offset
-}
-
-// print says how old offsets map to new ones.
-func (b *returned) print(out io.Writer, topic string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	var numbers []int32
-	for n := range b.moves {
-		numbers = append(numbers, n)
-	}
-	slices.Sort(numbers)
-	for _, n := range numbers {
-		m := b.moves[n]
-		how := fmt.Sprintf("each is %d less", m.oldFirst-m.newFirst)
-		switch {
-		case m.oldLast-m.oldFirst != m.newLast-m.newFirst:
-			how = "without the gaps that there were"
-		case m.oldFirst == m.newFirst:
-			how = "as they were"
-		case m.oldFirst < m.newFirst:
-			how = fmt.Sprintf("each is %d more", m.newFirst-m.oldFirst)
-		}
-		fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", cli.Shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
-	}
-	fmt.Fprintf(out, "Groups that had read %s: set them where they were with thermocline group reset-offsets.\n", cli.Shown(topic))
 }
