@@ -30,6 +30,9 @@ func (p *promoting) again(cmd *cobra.Command, promotion *restore.Promotion) erro
 		return err
 	}
 
+	if unpromoted != nil && !p.dryRun {
+		promotion.Say("WARNING: the site that this store was copied from counts as replaced now, and refuses writes once it hears of that.")
+	}
 	if unpromoted != nil {
 		return unpromoted
 	}
@@ -82,7 +85,7 @@ func checkNoGaps(ctx context.Context, promotion *restore.Promotion) error {
 	}
 
 	for _, g := range gaps {
-		promotion.Say("GAP  %s", g)
+		promotion.Say("GAP  %s (at the time of the promotion)", g)
 	}
 	return (&returning{Gaps: gaps}).incomplete("was promoted", "put them back under the same keys. `thermocline scrub --dry-run` says what is still missing")
 }

@@ -139,7 +139,7 @@ func (b *returned) print(out io.Writer, topic string) {
 		case m.oldFirst < m.newFirst:
 			how = fmt.Sprintf("each is %d more", m.newFirst-m.oldFirst)
 		}
-		fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", cli.Shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
+		_, _ = fmt.Fprintf(out, "%s/%d  %d records, offsets %d to %d are now %d to %d: %s\n", cli.Shown(topic), n, m.records, m.oldFirst, m.oldLast, m.newFirst, m.newLast, how)
 	}
-	fmt.Fprintf(out, "Groups that had read %s: set them where they were with thermocline group reset-offsets.\n", cli.Shown(topic))
+	_, _ = fmt.Fprintf(out, "Groups that had read %s: set them where they were with thermocline group reset-offsets.\n", cli.Shown(topic))
 }
