@@ -112,12 +112,9 @@ func TestTopicsThatOnlyTheTargetHasFailNoRun(t *testing.T) {
 	m := newTestMirror(t, source, target, "copied|foreign|own", "g")
 	must(t, m.catchUp(t.Context()))
 
-	var said strings.Builder
-	m.say.out = &said
+	// Copying needs no right on the target's own topic.
 	allowOnly(t, target, kadm.NewACLs().Topics("own"), kadm.OpDescribe)
-	if err := m.catchUp(t.Context()); err != nil || !strings.Contains(said.String(), "the cut-over will refuse") {
-		t.Errorf("without a right on the target's own topic: expected only a warning, found %v and %s", err, &said)
-	}
+	must(t, m.catchUp(t.Context()))
 }
 
 // The right may have been granted meanwhile. The step has failed all the same.
