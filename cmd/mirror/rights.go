@@ -182,10 +182,12 @@ func (c *cluster) checkDescribeRight(ctx context.Context, topic string) error {
 	return err
 }
 
-// hides tells that the user may not describe a topic, whether or not that exists.
-func (c *cluster) hides(ctx context.Context, topic string) (bool, error) {
-	listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), topic)
-	if errors.Is(cmp.Or(err, listed.Error()), kerr.TopicAuthorizationFailed) {
+// hides tells that the user may not describe one of some topics, whether or not that exists.
+func (c *cluster) hides(ctx context.Context, topics ...string) (bool, error) {
+	listed, err := c.ListTopics(kadm.WithAuthorizedOps(ctx), topics...)
+
+	isDenied := func(t kadm.TopicDetail) bool { return errors.Is(t.Err, kerr.TopicAuthorizationFailed) }
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || slices.ContainsFunc(listed.Sorted(), isDenied) {
 		return true, nil
 	}
 	return false, err

@@ -252,14 +252,25 @@ func (m *mirror) checkHidden(ctx context.Context, s *survey) {
 	left, err := m.target.leftBehind(ctx, s.sourceID, s.readableOnlyInTarget)
 	s.add(err, "the topics that only the target has")
 
-	for _, name := range left {
-		hidden, err := m.source.hides(ctx, name)
-		switch {
-		case s.add(err, "topic %s in the source", name):
-		case hidden:
-			s.add(stuck("it is gone in the source, or hidden from its user: grant that user DESCRIBE and READ on it, or leave it out (--exclude)"), "topic %s", name)
-		default:
-			m.say.once("warning: the cut-over will refuse: topic %s: %v", name, errLeftBehind)
+	for some := range slices.Chunk(left, namesAtOnce) {
+		hidesAny, err := m.source.hides(ctx, some...)
+		if s.add(err, "the source's topics") {
+			return
+		}
+
+		for _, name := range some {
+			hidden := false
+			if hidesAny { // The refusal names no topic.
+				hidden, err = m.source.hides(ctx, name)
+			}
+
+			switch {
+			case s.add(err, "topic %s in the source", name):
+			case hidden:
+				s.add(stuck("it is gone in the source, or hidden from its user: grant that user DESCRIBE and READ on it, or leave it out (--exclude)"), "topic %s", name)
+			default:
+				m.say.once("warning: the cut-over will refuse: topic %s: %v", name, errLeftBehind)
+			}
 		}
 	}
 }
