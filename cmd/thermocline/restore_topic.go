@@ -41,6 +41,8 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	var err error
 	if at.IsZero() {
 		topic, at, err = replay.FindDeleted(ctx, store, name)
+	} else {
+		topic, err = replay.FindListed(ctx, store, name, at)
 	}
 	if topic == nil && (err == nil || errors.Is(err, replay.ErrNoTopic)) { // at a time, or too new for a cut
 		topic, err = replay.Find(ctx, store, name, at)
@@ -66,7 +68,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	}
 
 	var inForce map[string]string
-	back := &returned{moves: map[int32]*offsetMove{}, bytes: map[int32]int64{}}
+	back := &returned{moves: map[int32]*offsetMove{}, bytes: map[int32]int64{}, counted: make(chan struct{}, 1)}
 	asking, err := c.Client(ctx)
 	switch {
 	case err == nil:
@@ -100,6 +102,10 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	}
 	defer cl.Close()
 
+	if !at.IsZero() {
+		cmd.PrintErrf("If you have to run this again, --to %s chooses the same records.\n", at.UTC().Format(replay.ListedTime))
+	}
+
 	run := replay.New(store, topic, replay.Options{From: replay.Always, To: replay.Forever, ReadCommitted: true})
 	stop := cli.ReportProgress(said, replayProgress(replay.Several{run}, time.Now()))
 	back.client = cl
@@ -109,6 +115,7 @@ func restoreTopic(cmd *cobra.Command, c *cli.Cluster, store object.Store, name s
 	if err = errors.Join(err, cl.Flush(ctx), back.failure()); err != nil {
 		return partlyRestored(ctx, name, err)
 	}
+	back.awaitCounts()
 	back.print(cmd.OutOrStdout(), name)
 	if back.isShared {
 		cmd.PrintErrln("warning: a producer has written to the topic meanwhile, so old records follow newer ones")
@@ -124,7 +131,7 @@ func partlyRestored(ctx context.Context, name string, cause error) error {
 
 	if errors.Is(cause, errOvertaken) {
 		return fmt.Errorf("topic %s is only partly restored: %w. Stop its producers, and save what they have written with thermocline consume. "+
-			"Then delete it, and run this again with --to a time before its first deletion", cli.Shown(name), errOvertaken)
+			"Then delete it, and run this again", cli.Shown(name), errOvertaken)
 	}
 
 	err := fmt.Errorf("topic %s is only partly restored: delete it before you try again: %w", cli.Shown(name), cause)

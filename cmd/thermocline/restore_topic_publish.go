@@ -44,6 +44,9 @@ type returned struct {
 	isCompacted, isShared bool
 	// bytes is how much each partition has got.
 	bytes map[int32]int64
+	// uncounted is how many acknowledged records are not in bytes yet. counted gets a signal when it falls.
+	uncounted int
+	counted   chan struct{}
 }
 
 // OnProduceBatchWritten implements kgo.HookProduceBatchWritten.
@@ -51,6 +54,33 @@ func (b *returned) OnProduceBatchWritten(_ kgo.BrokerMetadata, _ string, partiti
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.bytes[partition] += int64(batch.HeaderLen + m.CompressedBytes)
+	b.uncounted -= m.NumRecords
+
+	select {
+	case b.counted <- struct{}{}:
+	default:
+	}
+}
+
+// awaitCounts waits for the client's last calls of the hook, which its Flush does not.
+func (b *returned) awaitCounts() {
+	const within = 10 * time.Second
+	deadline := time.After(within)
+
+	for {
+		b.mu.Lock()
+		uncounted := b.uncounted
+		b.mu.Unlock()
+		if uncounted <= 0 {
+			return
+		}
+
+		select {
+		case <-b.counted:
+		case <-deadline:
+			return
+		}
+	}
 }
 
 // checkSize fails if retention.bytes may delete the records again. They are compressed anew, and can take more room than before.
@@ -65,7 +95,7 @@ func (b *returned) checkSize(topic string, inForce map[string]string) error {
 	for _, n := range slices.Sorted(maps.Keys(b.bytes)) {
 		if b.bytes[n] > limit {
 			return fmt.Errorf("partition %d of topic %s has got %d bytes, and its retention.bytes is %d, so its oldest records may be deleted again at once. "+
-				"To keep them, delete the topic, create it with retention.bytes=-1, and run this again with --to a time before its first deletion", n, cli.Shown(topic), b.bytes[n], limit)
+				"To keep them, delete the topic, create it with retention.bytes=-1, and run this again", n, cli.Shown(topic), b.bytes[n], limit)
 		}
 	}
 	return nil
@@ -113,6 +143,7 @@ func (b *returned) note(r *kgo.Record, old int64, err error) {
 		b.err = cmp.Or(b.err, errOvertaken)
 	}
 
+	b.uncounted++
 	m.records++
 	m.oldLast, m.newLast = old, r.Offset
 }

@@ -44,10 +44,12 @@ func TestARestoreOfATopicNoticesOtherProducers(t *testing.T) {
 }
 
 func TestARestoreOfATopicFailsBeyondItsRetentionBytes(t *testing.T) {
-	back := &returned{bytes: map[int32]int64{}}
-	for range 2 {
-		back.OnProduceBatchWritten(kgo.BrokerMetadata{}, "t", 3, kgo.ProduceBatchMetrics{CompressedBytes: 1000})
+	back := &returned{moves: map[int32]*offsetMove{}, bytes: map[int32]int64{}, counted: make(chan struct{}, 1)}
+	for offset := range int64(2) {
+		back.note(&kgo.Record{Partition: 3, Offset: offset}, offset, nil)
+		go back.OnProduceBatchWritten(kgo.BrokerMetadata{}, "t", 3, kgo.ProduceBatchMetrics{NumRecords: 1, CompressedBytes: 1000})
 	}
+	back.awaitCounts()
 
 	for _, c := range []struct {
 		policy, limit string

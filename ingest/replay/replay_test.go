@@ -484,6 +484,26 @@ func TestADeletedTopicIsFoundWhole(t *testing.T) {
 	}
 }
 
+func TestAListedTimeChoosesATopicWithItsLaterUploads(t *testing.T) {
+	l := newLiving(t)
+	l.write(0, []byte("v"), 1, 2)
+	l.upload(true)
+	l.snapshot()
+	l.cut(1, key(0).Topic)
+	l.write(0, []byte("v"), 3)
+	l.upload(true)
+
+	_, at, err := FindDeleted(t.Context(), l.store, "events")
+	l.must(err)
+
+	if topic, err := FindListed(t.Context(), l.store, "events", at); err != nil || topic == nil || topic.records() != 3 {
+		t.Errorf("expected the topic with 3 records, found %v and %+v", err, topic)
+	}
+	if topic, err := FindListed(t.Context(), l.store, "events", at.Add(time.Millisecond)); err != nil || topic != nil {
+		t.Errorf("at another time: expected nothing, found %v and %+v", err, topic)
+	}
+}
+
 // A client that still asks for a deleted topic makes it anew, and who brings one back may
 // be cut off: neither hides the records that there were.
 func TestATopicMadeAnewDoesNotHideTheDeletedOne(t *testing.T) {

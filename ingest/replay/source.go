@@ -199,9 +199,33 @@ func FindDeleted(ctx context.Context, store object.Store, name string) (*Topic, 
 	}
 	var which strings.Builder
 	for _, w := range full {
-		fmt.Fprintf(&which, "\n  --to %s  at most %d records", w.at.UTC().Format("2006-01-02T15:04:05.000Z07:00"), w.topic.records())
+		fmt.Fprintf(&which, "\n  --to %s  at most %d records", w.at.UTC().Format(ListedTime), w.topic.records())
 	}
 	return nil, time.Time{}, fmt.Errorf("%w: choose one of them:%s", ErrSeveral, which.String())
+}
+
+// ListedTime is the layout of the times by which FindDeleted lists topics.
+const ListedTime = "2006-01-02T15:04:05.000Z07:00"
+
+// FindListed returns the topic that FindDeleted gives for exactly that time, or nil. Unlike Find, it adds what was uploaded later.
+func FindListed(ctx context.Context, store object.Store, name string, at time.Time) (found *Topic, _ error) {
+	if err := restore.CheckNotFilling(ctx, store); err != nil {
+		return nil, err
+	}
+	id, _, err := marker.Cluster(ctx, store)
+	if errors.Is(err, object.ErrNotFound) { // Find explains that.
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+
+	err = past(ctx, store, id, name, func(c *format.Cut, row *metadata.Topic) (goesOn bool, err error) {
+		if c.UnixMilli == at.UnixMilli() {
+			found, err = find(ctx, store, c, row)
+		}
+		return found == nil, err
+	})
+	return found, err
 }
 
 // past calls fn for each topic that had a name, with the last checkpoint that has it and its row there,
